@@ -26,7 +26,7 @@ const OPERATOR: &str = "canary-operator-9a51";
 const SECRETS: [&str; 3] = ["cxk1_", "cxik1_", "PRIVATE+KEY"];
 
 /// Writes a key-encryption key, and returns the name of its file.
-fn key(home: &Home, digit: char) -> Result<String> {
+pub(super) fn key(home: &Home, digit: char) -> Result<String> {
     let path = home.path().join(format!("{digit}.key"));
     fs::write(&path, format!("{}\n", String::from(digit).repeat(64)))?;
     fs::set_permissions(&path, fs::Permissions::from_mode(0o600))?;
@@ -75,7 +75,7 @@ async fn plant(home: &Home) -> Result<()> {
 }
 
 /// The files below `path`, or the file itself, that contain this text. The keys of a development CA are not encrypted.
-fn containing(path: &Path, text: &str) -> Result<Vec<String>> {
+pub(super) fn containing(path: &Path, text: &str) -> Result<Vec<String>> {
     let arguments = [
         "--recursive",
         "--files-with-matches",
@@ -125,7 +125,7 @@ async fn until_encrypted(home: &Home, key: u32) -> Result<()> {
     .await
 }
 
-fn data_of(node: &NodeProcess) -> Result<String> {
+pub(super) fn data_of(node: &NodeProcess) -> Result<String> {
     Ok(node.ready["data"]
         .as_str()
         .context("no data folder")?

@@ -1,6 +1,6 @@
 //! Runs with a journal: what their attempts repeat after kills, failovers and replays.
 
-use std::{collections::BTreeMap, fs};
+use std::{collections::BTreeMap, fs, path::Path};
 
 use anyhow::{Context as _, Result, ensure};
 use caxton_api::types::{Run, SendMessage};
@@ -11,7 +11,7 @@ use caxton_cluster_tests::{
 
 use super::{Site, configure, contains, server::Server};
 use crate::node::{
-    BINARY,
+    BINARY, encryption,
     shell::{succeed, three_nodes},
 };
 
@@ -353,6 +353,44 @@ async fn journal_is_in_backups_has_no_secret_and_ends_with_its_run() -> Result<(
     site.replay()?;
     site.operator.ask(site.run_of("say next")).await?;
     assert!(!site.stores("echoed-")? && site.operator.dead_letters().await?.is_empty());
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn journal_is_encrypted_and_erased_with_its_agent() -> Result<()> {
+    // The server echoes the request line, so only its responses have these texts.
+    let markers = ["POST /failed HTTP", "POST /waiting HTTP"];
+    for is_encrypted in [false, true] {
+        let mut home = Home::new(BINARY)?;
+        if is_encrypted {
+            home.set("CAXTON_ENCRYPTION_KEY_FILE", encryption::key(&home, 'a')?);
+        }
+        let mut site = Site::in_home(home, "").await?;
+        site.deploy("job", "--journal --entities --right 'send default/*'")?;
+        let failed = site.begin("job", "fetch POST URL/failed\nfail no").await?;
+        site.until_state(&failed, "failed").await?;
+        let waiting = site
+            .begin_waiting("job/7", "fetch POST URL/waiting\npromise go")
+            .await?;
+        let data = encryption::data_of(&site.node)?;
+        site.node.kill()?;
+        for marker in markers {
+            let files = encryption::containing(Path::new(&data), marker)?;
+            assert_eq!(files.is_empty(), is_encrypted, "{marker}: {files:?}");
+        }
+        site.node = site.home.start_node(&[])?;
+        site.until_state(&waiting, "waiting").await?;
+        for marker in markers {
+            assert!(site.stores(marker)?, "{marker}");
+        }
+        site.sh("caxton agent delete job --yes")?;
+        for marker in markers {
+            until("the erasure of the journal", async || {
+                Ok((!site.stores(marker)?).then_some(()))
+            })
+            .await?;
+        }
+    }
     Ok(())
 }
 
