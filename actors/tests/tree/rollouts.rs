@@ -1,9 +1,12 @@
 //! Canaries, and versions with another format of keys.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use caxton_actors::{
-    agent::{HEALTH_CONTENT_TYPE, MIGRATE_CONTENT_TYPE},
+    agent::{CallRequest, HEALTH_CONTENT_TYPE, MIGRATE_CONTENT_TYPE},
     envelope::{Delivery, Performative},
     labels,
     new_message::NewMessage,
@@ -234,6 +237,69 @@ async fn canary_without_a_message_is_not_promoted_and_an_operator_ends_it() {
         send(&stage, 50).await;
         assert_eq!(handled_by(&stage, if is_promoted { GOOD } else { OLD }), 50);
         assert_eq!(record(&stage).await.canary, None);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn waiting_run_keeps_the_version_of_a_canary_that_is_promoted_or_rolled_back() {
+    fn with_journal(deployment: &mut Deployment) {
+        deployment
+            .limits
+            .insert("journal_bytes".to_owned(), 1 << 20);
+    }
+    for current in [GOOD, OLD] {
+        let (stage, woken) = (Stage::new().await, Arc::<Mutex<Vec<u8>>>::default());
+        let (due_ms, noted) = (stage.world.now_ms() + 300_000, Arc::clone(&woken));
+        stage.direct(AGENT, move |scene| {
+            let Some(run) = scene.order.run.clone() else {
+                return Move::End(Ok(Reaction::default()));
+            };
+            let (program, noted) = (scene.order.version.program.0[0], Arc::clone(&noted));
+            Move::Await(Box::pin(async move {
+                let sleep = CallRequest {
+                    target: "sleep".into(),
+                    digest: [0; 32],
+                };
+                let awaited = [run.begin(sleep).unwrap().0];
+                let task = run.open_task(awaited[0]);
+                tokio::select! {
+                    biased;
+                    () = task.sleep(due_ms) => noted.lock().unwrap().push(program),
+                    _ = run.suspend_when_idle(&awaited) => {}
+                }
+                Ok(Reaction::default())
+            }))
+        });
+        deploy(&stage, OLD, with_journal).await.unwrap();
+        let canary = deploy(&stage, GOOD, |deployment| {
+            with_journal(deployment);
+            deployment.canary = Some(CanaryShare {
+                percent: 100,
+                duration_ms: 600_000,
+            });
+        });
+        canary.await.unwrap();
+        let (gateway, registry) = (&stage.tree.gateway, &stage.tree.registry);
+        let state = |id| gateway.find_run(id).unwrap().unwrap().record.state.as_str();
+        let order = || stage.order(AGENT, "", Delivery::AtLeastOnce);
+        let runs = [
+            gateway.send(order()).await.unwrap().id,
+            gateway.send(order()).await.unwrap().id,
+        ];
+        pass(10).await;
+        assert_eq!(runs.map(state), ["waiting", "queued"]);
+        if current == GOOD {
+            deploy(&stage, GOOD, with_journal).await.unwrap();
+        } else {
+            registry
+                .rollback(AGENT.parse().unwrap(), None, false, false)
+                .await
+                .unwrap();
+        }
+        assert_eq!(record(&stage).await.canary, None);
+        pass(300).await;
+        assert_eq!(runs.map(state), ["succeeded"; 2]);
+        assert_eq!(*woken.lock().unwrap(), [GOOD, current]);
     }
 }
 
