@@ -398,12 +398,25 @@ async fn message_of_a_device_that_needs_approval_is_denied() -> Result<()> {
     let mistaken = r#"@id("all") @approval("2") permit (principal is Agent, action == Action::"send", resource);"#;
     assert!(node.apply("mistaken", mistaken).is_err());
     let laptop = node.connected("laptop").await?;
-    let _robot = node.connected("robot").await?;
+    let robot = node.connected("robot").await?;
     let mut program = laptop.program().await?;
     let (small, large) = (r#"{"amount":1}"#, r#"{"amount":500}"#);
     let send = |content: &str| json!({"type": "send", "message": {"to": "robot", "content": content, "delivery": "at-least-once"}});
     assert_eq!(program.request(send(small)).await?["type"], "sent");
     assert_eq!(program.request(send(large)).await?["kind"], "denied");
     assert_eq!(program.ask("robot", large).await?["kind"], "denied");
+
+    // A call takes the first reply that is sent.
+    program.listen().await?;
+    let mut caller = robot.program().await?;
+    caller
+        .write(json!({"type": "ask", "message": {"to": "laptop"}}))
+        .await?;
+    let id = program.receive().await?["id"].clone();
+    let replies = json!([{"content": large}, {"content": small}]);
+    program
+        .write(json!({"type": "done", "id": id, "send": replies}))
+        .await?;
+    assert_eq!(caller.read().await?["message"]["content"], small);
     node.until_audited("authorization.deny", "held/large").await
 }
