@@ -12,8 +12,11 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::{ActiveEntity, task};
 use crate::{
+    agent::steps_of,
     gateway::{AgentPort, CancelError, Gateway},
-    ports::{Deletion, EntityRef, LedgerError},
+    own_keys::OwnKeys,
+    ports::{Deletion, EntityRef, LedgerError, unix_ms},
+    runs::{RunDetails, RunRecord, RunState},
 };
 
 /// Deletions that share a commit.
@@ -151,14 +154,22 @@ impl Gateway {
     ) -> Result<u64, LedgerError> {
         let (fence, home) = (&fence, &fence.shard.home);
         let delete = |(entity, deletion): (EntityRef, Deletion)| async move {
+            let mut runs = Vec::new();
             let mut answers = match deletion {
                 Deletion::Through(last) => {
+                    // A damaged journal or a full store must not prevent the deletion.
+                    if let Err(error) = self.end_runs_of(&fence.shard, &entity, &mut runs).await {
+                        tracing::warn!(shard = %fence.shard.address, %error, "the requests of a deleted entity's run were not cancelled");
+                    }
                     self.answers_to_waiting(home, entity.key(), last, "the entity was deleted")
                         .await
                 }
                 Deletion::UnusedSince(_) | Deletion::Begun => Vec::new(),
             };
             let existed = home.ledger().delete_entity(entity, deletion).await?;
+            for (record, details) in &runs {
+                self.runs().report_end(record, details);
+            }
             answers.retain(|answer| !fence.is_deleted(self, answer.receiver()));
             self.store_and_deliver(&answers).await;
             Ok(u64::from(existed))
@@ -173,6 +184,39 @@ impl Gateway {
         let deleted = self.load_entity_topics(&fence.shard).and(deleted);
         // The next actor of such an entity finishes its deletion.
         deleted.inspect_err(|_| fence.shard.entities.request_search())
+    }
+
+    /// Cancels the runs that a fenced entity has asked, and adds its own to `ended`, which are reported after its deletion.
+    ///
+    /// A forced cancellation would need the entity's actor, which may be stopped or stuck.
+    async fn end_runs_of(
+        &self,
+        shard: &Arc<AgentPort>,
+        entity: &EntityRef,
+        ended: &mut Vec<(RunRecord, RunDetails)>,
+    ) -> Result<(), LedgerError> {
+        let ledger = shard.home.ledger();
+        let unfinished = RunRecord::unfinished(OwnKeys {
+            ledger: &**ledger,
+            agent: entity.key(),
+        })?;
+        for mut record in unfinished {
+            let Some((_, pending)) = ledger.pending_message(record.id)? else {
+                continue;
+            };
+            let port = shard.new_entity(&entity.id)?;
+            let details = RunDetails {
+                steps: steps_of(port.own_keys(), record.id, record.trace)?,
+                ..RunDetails::default()
+            };
+            // Its message becomes a dead letter.
+            record.state = RunState::Failed;
+            record.ended_ms = Some(unix_ms(self.now()));
+            record.waits_for.clear();
+            ended.push((record, details));
+            self.cancel_runs_asked_by(&port, &pending.envelope).await?;
+        }
+        Ok(())
     }
 
     /// [`Self::cancel_timer`] for an entity of a shard.

@@ -26,6 +26,14 @@ pub(crate) struct Runs {
 }
 
 impl Runs {
+    /// Reports a committed end to the observer, and to the readers of the run's stream.
+    pub(crate) fn report_end(&self, record: &RunRecord, details: &RunDetails) {
+        if let Some(observer) = self.observer.get() {
+            observer.run_ended(record, details);
+        }
+        self.streams.ended(record.id);
+    }
+
     pub(crate) fn programs(&self) -> Option<Arc<dyn Programs>> {
         self.programs.get()?.upgrade()
     }

@@ -1,6 +1,7 @@
 //! Cancellation of runs.
 
 use anyhow::Result;
+use caxton_cluster_tests::operator::until;
 
 use super::{contains, runs::site};
 
@@ -77,4 +78,26 @@ async fn cancellation_passes_to_asked_runs_but_not_to_callers() -> Result<()> {
         &site.output(&first, "succeeded").await?,
         "error receiver-cancelled",
     )
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deletion_of_an_entity_audits_its_run_and_cancels_the_asked_one() -> Result<()> {
+    let site = site("").await?;
+    let id = site
+        .begin_waiting(
+            "job/a",
+            r"ask-within 86400000 default/job/b fetch GET URL/wait\ncheck",
+        )
+        .await?;
+    site.server.until_waiting(1).await?;
+    let asked = site.last_run("job/b")?;
+    site.sh("caxton entity delete default/job/a --yes")?;
+    let asked = site.until_state(&asked, "cancelled").await?;
+    assert_eq!(asked.cancellation.unwrap().by, "default/job/a");
+    until("the end in the audit log", async || {
+        let events = site.sh("caxton audit export")?;
+        let is_end = |line: &str| line.contains("agent.run_ended") && line.contains(&id);
+        Ok(events.lines().any(is_end).then_some(()))
+    })
+    .await
 }
