@@ -2,7 +2,8 @@
 # Checks SDKs and templates, one or all languages at the same time. For each: runs the tests of the SDK, creates a
 # project with `caxton agent new`, runs its tests, builds it, deploys it to a running node and checks its answer. Then
 # the same project with a program of check/, which asks the node for the time, random numbers and a variable, and fails
-# with a text. It also migrates its keys and uses calls, timers, topics and parts.
+# with a text. It also migrates its keys and uses calls, timers, topics and parts; except in Rust, whose tasks
+# demo:script covers, also tasks.
 #
 #   check.sh BINARY [LANG...]     rust, c, js, python; all without a language
 set -euo pipefail
@@ -123,6 +124,16 @@ check_countdown() {
     [[ $answer == 210 ]] || fail "the countdown is \`$answer\`"
 }
 
+# check_tasks NAME: a run makes two calls in parallel, sleeps, and leaves memory until its promise is resolved.
+check_tasks() {
+    local run answer
+    run=$(caxton message send --quiet --to "$1" --content tasks --delivery at-least-once --jq .message)
+    caxton run wait --quiet "$run" --until waiting --timeout 60s
+    caxton run resolve --quiet "$run" paid --content three
+    answer=$(caxton run wait --quiet "$run" --timeout 60s)
+    [[ $answer == 'one two three unknown-receiver '*/promises/* ]] || fail "the results of the tasks are \`$answer\`"
+}
+
 # check_node NAME TEXT...: the texts are parts of the failure in the agent's log.
 check_node() {
     local name=$1 off text
@@ -153,8 +164,12 @@ check() {
     case $lang in
         rust) cp "$here/check/lib.rs" "$project/src/" ;;
         c) cp "$here/check/handler.c" "$project/" ;;
-        js) cp "$here/check/agent.js" "$project/" ;;
-        python) cp "$here/check/app.py" "$project/" ;;
+        js)
+            cp "$here/check/agent.js" "$project/"
+            sed -i 's|sdk/build.js|& --tasks|' "$project/package.json" ;;
+        python)
+            cp "$here/check/app.py" "$project/"
+            sed -i 's/^world=.*/world=durable-agent/' "$project/build.sh" ;;
     esac
     deploy "$project"
     case $lang in
@@ -171,6 +186,7 @@ check() {
             [[ $(ask "$name" library) == ok ]] || fail "the standard library does not work" ;;
     esac
     check_calls "$name" "$lang"
+    [[ $lang == rust ]] || check_tasks "$name"
     case $lang in
         js) check_countdown "$name"; check_promises "$name" "$project" ;;
         python) check_random "$name" generator ;;

@@ -1,7 +1,7 @@
 // What an agent gets from its node, for `check.sh`: time, random numbers, a variable, a logged exception, calls, timers,
-// topics and a migration.
+// topics, tasks and a migration.
 
-import { CallError, Outgoing, after, ask, at, cancelTimer, decode, env, kv, publish, subscribe, timers } from 'caxton';
+import { CallError, Outgoing, after, ask, at, cancelTimer, decode, env, kv, publish, subscribe, tasks, timers } from 'caxton';
 import { later, soon } from 'deferred';
 
 class NoPrice extends Error {}
@@ -13,13 +13,24 @@ function priceOf(item) {
   return 12;
 }
 
-function resultOf(receiver) {
+function resultOf(receiver, call = ask) {
   try {
-    return ask(receiver, 'ping').text;
+    return call(receiver, 'ping').text;
   } catch (error) {
     if (!(error instanceof CallError)) throw error;
     return error.kind;
   }
+}
+
+function resultsOfTasks() {
+  const paid = tasks.promise('paid');
+  const { url } = paid;
+  const [one, two] = tasks.all(tasks.ask('echo', 'one'), tasks.ask('echo', 'two'), tasks.sleep(10));
+  const unknown = resultOf('nobody', (receiver, text) => tasks.ask(receiver, text).wait());
+  const timeout = tasks.sleep(3_600_000);
+  if (tasks.first(timeout, paid) !== paid) return 'timeout';
+  timeout.cancel();
+  return [one.text, two.text, decode(paid.wait()), unknown, url].join(' ');
 }
 
 const record = (event) => kv.set(`event/${event}`, '');
@@ -44,7 +55,9 @@ export default function handle(message) {
   if (message.topic) return record(`topic:${message.topic}:${message.text}`);
   switch (message.text) {
     case 'calls':
-      return message.reply('inform', ['echo', 'nobody', message.receiver].map(resultOf).join(' '));
+      return message.reply('inform', ['echo', 'nobody', message.receiver].map((name) => resultOf(name)).join(' '));
+    case 'tasks':
+      return message.reply('inform', resultsOfTasks());
     case 'timers': {
       at(new Date('2100-01-01T00:00:00Z'), 'far');
       const [{ due }] = timers('far');

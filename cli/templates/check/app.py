@@ -1,5 +1,5 @@
 """What an agent gets from its node, for `check.sh`: time, random numbers, a variable, a logged exception, calls,
-timers, topics and a migration."""
+timers, topics, tasks and a migration."""
 
 import random
 import time
@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 UNSEEDED, SEEDED = random.Random(), random.Random(7)
 
 import caxton
+from caxton import tasks
 
 
 def price_of(item: str) -> int:
@@ -20,6 +21,21 @@ def result_of(receiver: str) -> str:
         return caxton.ask(receiver, "ping").text
     except caxton.CallError as error:
         return error.kind
+
+
+def results_of_tasks() -> str:
+    paid = tasks.promise("paid")
+    url = paid.url
+    one, two, _ = tasks.all(tasks.ask("echo", "one"), tasks.ask("echo", "two"), tasks.sleep(0.01))
+    try:
+        unknown = tasks.ask("nobody", "ping").wait().text
+    except caxton.CallError as error:
+        unknown = error.kind
+    timeout = tasks.sleep(3600)
+    if tasks.first(timeout, paid) is not paid:
+        return "timeout"
+    timeout.cancel()
+    return f"{one.text} {two.text} {paid.wait().decode()} {unknown} {url}"
 
 
 def record(event: str) -> None:
@@ -41,6 +57,8 @@ def handle(message: caxton.Message):
     match message.text:
         case "calls":
             return message.reply("inform", " ".join(map(result_of, ["echo", "nobody", message.receiver])))
+        case "tasks":
+            return message.reply("inform", results_of_tasks())
         case "timers":
             caxton.at(datetime(2100, 1, 1, tzinfo=UTC), "far")
             [far] = caxton.timers("far")

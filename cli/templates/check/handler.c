@@ -1,5 +1,5 @@
 // What an agent gets from its node, for `check.sh`: time, random numbers, a variable, output, a trap with names, calls,
-// timers, topics and a migration.
+// timers, topics, tasks and a migration.
 
 #include <stdio.h>
 #include <string.h>
@@ -17,6 +17,19 @@ __attribute__((noinline)) static int price_of(const char *item) {
 static const char *result_of(const char *receiver) {
   const caxton_message_t *reply = caxton_ask(receiver, "ping");
   return reply ? reply->content : caxton_take_call_error()->kind;
+}
+
+static const char *results_of_tasks(void) {
+  caxton_task_t *paid = caxton_start_promise("paid");
+  const char *url = caxton_promise_url(paid);
+  caxton_task_t *one = caxton_start_ask("echo", "one"), *two = caxton_start_ask("echo", "two");
+  if (!caxton_all(one, two, caxton_start_sleep(10))) return "failed";
+  const char *unknown = caxton_wait(caxton_start_ask("nobody", "ping")) ? "replied" : caxton_take_call_error()->kind;
+  caxton_task_t *timeout = caxton_start_sleep(3600000);
+  if (caxton_first(timeout, paid) != paid) return "timeout";
+  caxton_cancel(timeout);
+  return caxton_format("%s %s %s %s %s", caxton_wait(one)->reply->content, caxton_wait(two)->reply->content,
+                       caxton_wait(paid)->content, unknown, url);
 }
 
 static bool set_timers(void) {
@@ -57,6 +70,8 @@ void caxton_handle(const caxton_message_t *message) {
   if (strcmp(asked, "calls") == 0) {
     const char *known = result_of("echo"), *unknown = result_of("nobody");
     answer = caxton_format("%s %s %s", known, unknown, result_of(message->receiver));
+  } else if (strcmp(asked, "tasks") == 0) {
+    answer = results_of_tasks();
   } else if (strcmp(asked, "timers") == 0) {
     answer = set_timers() ? "ok" : "wrong";
   } else if (strcmp(asked, "publish") == 0) {
