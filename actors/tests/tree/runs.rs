@@ -15,7 +15,7 @@ use caxton_actors::{
     own_keys::Bytes,
     ports::{Ids as _, Ledger as _, LedgerError, ProgramFailure, Reaction},
 };
-use caxton_capabilities::{Principal, Quota};
+use caxton_capabilities::{MessageId, Principal, Quota};
 
 use crate::{
     script::{pass, trap},
@@ -50,12 +50,7 @@ async fn deploy(
 }
 
 async fn start_run(stage: &Stage) {
-    stage
-        .tree
-        .gateway
-        .send(stage.order(JOB, "", Delivery::AtLeastOnce))
-        .await
-        .unwrap();
+    send(stage, "").await;
     pass(10).await;
 }
 
@@ -77,6 +72,41 @@ fn call(run: &Run, bytes: usize) -> bool {
         );
     }
     stored.is_some()
+}
+
+/// Returns at that time, at a cancellation, or when the run leaves memory.
+async fn sleep(run: &Arc<Run>, due_ms: u64) {
+    let request = CallRequest {
+        target: "sleep".into(),
+        digest: [0; 32],
+    };
+    let awaited = [run.begin(request).unwrap().0];
+    let task = run.open_task(awaited[0]);
+    tokio::select! {
+        biased;
+        _ = task.cancelled() => run.begin_compensation(),
+        () = task.sleep(due_ms) => {}
+        _ = run.suspend_when_idle(&awaited) => {}
+    }
+}
+
+/// A program that only sleeps.
+fn sleep_until(run: &Arc<Run>, due_ms: u64) -> Move {
+    let run = Arc::clone(run);
+    Move::Await(Box::pin(async move {
+        sleep(&run, due_ms).await;
+        Ok(Reaction::default())
+    }))
+}
+
+async fn send(stage: &Stage, content: &str) -> MessageId {
+    let order = stage.order(JOB, content, Delivery::AtLeastOnce);
+    stage.tree.gateway.send(order).await.unwrap().id
+}
+
+fn state_of(stage: &Stage, run: MessageId) -> &'static str {
+    let found = stage.tree.gateway.find_run(run).unwrap().unwrap();
+    found.record.state.as_str()
 }
 
 fn journal_bytes(stage: &Stage) -> usize {
@@ -268,28 +298,11 @@ async fn run_sleeps_without_attempts_and_only_its_sender_cancels_it_by_a_message
     let (due_ms, counted) = (stage.world.now_ms() + 7_200_000, Arc::clone(&attempts));
     deploy(&stage, move |_, run, attempt| {
         counted.store(attempt, Ordering::Release);
-        let run = Arc::clone(run);
-        Move::Await(Box::pin(async move {
-            let awaited = [run
-                .begin(CallRequest {
-                    target: "sleep".into(),
-                    digest: [0; 32],
-                })
-                .unwrap()
-                .0];
-            let task = run.open_task(awaited[0]);
-            tokio::select! {
-                biased;
-                _ = task.cancelled() => run.begin_compensation(),
-                () = task.sleep(due_ms) => {}
-                _ = run.suspend_when_idle(&awaited) => {}
-            }
-            Ok(Reaction::default())
-        }))
+        sleep_until(run, due_ms)
     })
     .await;
     let gateway = &stage.tree.gateway;
-    let state = |id| gateway.find_run(id).unwrap().unwrap().record.state.as_str();
+    let state = |id| state_of(&stage, id);
     let order = || stage.order(JOB, "", Delivery::AtLeastOnce);
     let (first, second) = (
         gateway.send(order()).await.unwrap().id,
@@ -343,4 +356,30 @@ async fn run_whose_agent_does_not_run_in_its_ledger_yet_is_not_unknown() {
         stage.tree.gateway.find_run(id),
         Err(LedgerError::Moving)
     ));
+}
+
+#[tokio::test(start_paused = true)]
+async fn run_sleeps_ninety_days_over_a_restart() {
+    const SLEEP_S: u32 = 90 * 86_400;
+    let (stage, attempts) = (Stage::new().await, Arc::new(AtomicU8::new(0)));
+    let due_ms = stage.world.now_ms() + u64::from(SLEEP_S) * 1_000;
+    let counted = Arc::clone(&attempts);
+    deploy(&stage, move |_, run, attempt| {
+        counted.store(attempt, Ordering::Release);
+        sleep_until(run, due_ms)
+    })
+    .await;
+    let run = send(&stage, "").await;
+    pass(10).await;
+    stage.tree.stop(Duration::from_secs(1)).await;
+    let step_s = i64::from(SLEEP_S) - 200;
+    stage.world.step_s.store(step_s, Ordering::Relaxed);
+    let stage = Stage::on(stage.world, stage.ledger, stage.cast).await;
+    for (seconds, expected) in [(180, ("waiting", 1)), (11, ("succeeded", 2))] {
+        pass(seconds).await;
+        assert_eq!(
+            (state_of(&stage, run), attempts.load(Ordering::Acquire)),
+            expected
+        );
+    }
 }
