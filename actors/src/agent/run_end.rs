@@ -34,6 +34,25 @@ pub(super) enum Ending {
     Skipped,
 }
 
+impl Ending {
+    /// The last state of its run, and the error.
+    fn outcome(self, has_compensated: bool) -> (RunState, Option<CallFailure>) {
+        match self {
+            Self::Reacted if !has_compensated => (RunState::Succeeded, None),
+            Self::Reacted | Self::Skipped => (RunState::Cancelled, None),
+            Self::Failed(failure) => (RunState::Failed, Some(failure)),
+            Self::Cancelled(failure) => (RunState::Cancelled, Some(failure)),
+        }
+    }
+}
+
+/// Whether `sent` is the last reply to the message of a run.
+fn is_result(handled: &Envelope, sent: &Envelope) -> bool {
+    sent.receiver == handled.sender
+        && sent.conversation == handled.conversation
+        && sent.performative != Performative::Agree
+}
+
 /// A run whose end is about to be committed.
 pub(super) struct EndedRun {
     record: RunRecord,
@@ -88,14 +107,7 @@ impl AgentState {
         let begun = attempt
             .map(Run::record)
             .or_else(|| stored.filter(|stored| !stored.state.has_ended()).cloned());
-        let (state, failure) = match ending {
-            Ending::Reacted if !attempt.is_some_and(Run::is_compensating) => {
-                (RunState::Succeeded, None)
-            }
-            Ending::Reacted | Ending::Skipped => (RunState::Cancelled, None),
-            Ending::Failed(failure) => (RunState::Failed, Some(failure)),
-            Ending::Cancelled(failure) => (RunState::Cancelled, Some(failure)),
-        };
+        let (state, failure) = ending.outcome(attempt.is_some_and(Run::is_compensating));
         let record = RunRecord {
             state,
             failure,
@@ -114,14 +126,7 @@ impl AgentState {
             Suspension::delete(writes);
         }
         let mut details = self.authority_of(handled, record.version);
-        details.result = sent
-            .iter()
-            .find(|one| {
-                one.receiver == handled.sender
-                    && one.conversation == handled.conversation
-                    && one.performative != Performative::Agree
-            })
-            .cloned();
+        details.result = sent.iter().find(|one| is_result(handled, one)).cloned();
         if stored.is_some() {
             self.close_steps(handled, state, &mut details, writes)?;
         }
@@ -251,5 +256,51 @@ impl AgentState {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use uuid::Uuid;
+
+    use super::*;
+    use crate::testing::envelope;
+
+    #[test]
+    fn only_a_reaction_without_compensation_succeeds() {
+        let error = || CallFailure::new("trap", String::new());
+        for (ending, has_compensated, expected) in [
+            (Ending::Reacted, false, (RunState::Succeeded, None)),
+            (Ending::Reacted, true, (RunState::Cancelled, None)),
+            (Ending::Skipped, false, (RunState::Cancelled, None)),
+            (
+                Ending::Failed(error()),
+                true,
+                (RunState::Failed, Some(error())),
+            ),
+            (
+                Ending::Cancelled(error()),
+                false,
+                (RunState::Cancelled, Some(error())),
+            ),
+        ] {
+            assert_eq!(ending.outcome(has_compensated), expected);
+        }
+    }
+
+    #[test]
+    fn result_is_the_last_reply_to_the_sender() {
+        let handled = envelope(Uuid::from_u128(1), "acme/caller", "acme/job");
+        for (performative, receiver, expected) in [
+            (Performative::Inform, "acme/caller", true),
+            (Performative::Agree, "acme/caller", false),
+            (Performative::Inform, "acme/other", false),
+        ] {
+            let sent = Envelope {
+                performative,
+                ..envelope(Uuid::from_u128(2), "acme/job", receiver)
+            };
+            assert_eq!(is_result(&handled, &sent), expected);
+        }
     }
 }
