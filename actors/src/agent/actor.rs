@@ -444,9 +444,7 @@ impl AgentState {
         match decision {
             ArrivalDecision::Run(job) => {
                 self.run(job).await?;
-                (self.pinned, self.attempted) = (None, None);
-                self.arguments.port.idle.note_use();
-                self.share_instance();
+                self.after_run();
                 Ok(())
             }
             ArrivalDecision::Parked | ArrivalDecision::Seen => Ok(()),
@@ -464,13 +462,13 @@ impl AgentState {
                 Box::pin(self.skip(job, "answered", reason)).await
             }
             ArrivalDecision::LateReply(job) => Box::pin(self.late_reply(job)).await,
-            ArrivalDecision::TooLate(job) => {
-                let (act, reason) = (
-                    Performative::Failure,
-                    "the reply-by of the message has passed",
-                );
-                Box::pin(self.refuse(job, act, "too-late", reason)).await
-            }
+            ArrivalDecision::TooLate(job) => Box::pin(self.expire(job)).await,
         }
+    }
+
+    pub(super) fn after_run(&mut self) {
+        (self.pinned, self.attempted) = (None, None);
+        self.arguments.port.idle.note_use();
+        self.share_instance();
     }
 }

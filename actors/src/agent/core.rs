@@ -92,6 +92,11 @@ impl Job {
         }
     }
 
+    /// Whether its `reply-by` has passed.
+    pub(crate) fn is_late(&self, now_ms: u64) -> bool {
+        self.envelope.reply_by.is_some_and(|by_ms| by_ms < now_ms)
+    }
+
     /// Whether it may be answered beside a run.
     pub(crate) fn is_query(&self) -> bool {
         self.envelope.performative == Performative::Query
@@ -267,7 +272,7 @@ impl Core {
             };
         }
         let envelope = &job.envelope;
-        if envelope.reply_by.is_some_and(|by| by < now_ms) {
+        if job.is_late(now_ms) {
             return ArrivalDecision::TooLate(job);
         }
         if self.is_blocked {

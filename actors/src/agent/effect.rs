@@ -101,12 +101,18 @@ impl AgentState {
                 }
             }
         }
-        let answers: Vec<_> = (unsent.iter())
-            .map(|message| self.refusal_of(message))
+        let timeout = self.timeout_answer(&job, &prepared);
+        let mut answers: Vec<_> = (unsent.iter())
+            .filter_map(|message| self.refusal_of(message))
             .collect();
         // The answers come last, because the acceptances of the others are taken in order.
         let durable: Vec<_> = (prepared.iter().filter_map(Prepared::stored))
-            .chain(answers.iter().flatten().filter_map(FinalAnswer::outgoing))
+            .chain(
+                answers
+                    .iter()
+                    .chain(&timeout)
+                    .filter_map(FinalAnswer::outgoing),
+            )
             .collect();
         let gateway = &self.arguments.gateway;
         gateway.note_label(&job.envelope);
@@ -117,6 +123,7 @@ impl AgentState {
                     .or_else(|| gateway.labelled_request(&ready.envelope))?;
                 Some((request, Arc::clone(&ready.envelope)))
             })
+            .chain(timeout.as_ref().and_then(FinalAnswer::reply))
             .collect();
         let mark = job
             .sequence
@@ -124,7 +131,9 @@ impl AgentState {
         let mut writes = reaction.writes;
         self.close(&job, &mark, reaction.timers, &mut writes)?;
         let sent = prepared.iter().map(|ready| &ready.envelope);
+        let sent = sent.chain(timeout.as_ref().map(FinalAnswer::envelope));
         let run = self.end_run(&job, Ending::Reacted, sent, &mut writes)?;
+        answers.extend(timeout);
         subscriptions::write(&reaction.subscriptions, &mut writes);
         let settlement = self.settlement(mark, writes, durable, replies, refused);
         let settlement = self.with_record(settlement, is_deleted);

@@ -18,9 +18,10 @@ pub(super) struct Reacted {
     pub(super) usage: Usage,
     /// Its messages, in their order.
     pub(super) prepared: Vec<Prepared>,
-    /// The messages that the node has refused, and its answer to each.
+    /// The messages that the node has refused.
     pub(super) unsent: Vec<RefusedMessage>,
-    pub(super) answers: Vec<Option<FinalAnswer>>,
+    /// Its answers to those, and to the message of a run that has timed out.
+    pub(super) answers: Vec<FinalAnswer>,
     pub(super) run: Option<Box<EndedRun>>,
 }
 
@@ -44,7 +45,7 @@ impl Reacted {
         let keeps_order = |ready: &Prepared| {
             ready.durable_for().is_some() || ready.envelope.receiver.as_agent().is_none()
         };
-        self.unsent.is_empty() && self.prepared.iter().all(keeps_order)
+        self.unsent.is_empty() && self.answers.is_empty() && self.prepared.iter().all(keeps_order)
     }
 
     /// Sends its messages. `acceptances` begins with those of the durable ones.
@@ -87,11 +88,11 @@ impl Reacted {
                 refused.push(refused_message(envelope, &refusal));
             }
         }
-        for (message, answer) in unsent.iter().zip(&answers) {
+        for message in &unsent {
             gateway.record_unsent(message, cause);
-            if let Some(answer) = answer {
-                gateway.deliver_final(answer);
-            }
+        }
+        for answer in &answers {
+            gateway.deliver_final(answer);
         }
         for message in &refused {
             let (kind, reason) = (message.kind, &message.reason);

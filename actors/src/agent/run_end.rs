@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     envelope::{Envelope, Performative, Step},
-    gateway::{Gateway, Refusal},
+    gateway::{FinalAnswer, Gateway, Prepared, Refusal},
     labels,
     new_message::{NewMessage, ProtocolChoice},
     own_keys::Writes,
@@ -24,6 +24,10 @@ use crate::{
         retention, signals::approvals, suspension::Suspension,
     },
 };
+
+/// The kind and the reason of the answer to a message whose `reply-by` has passed.
+const TOO_LATE: &str = "too-late";
+pub(super) const REPLY_BY_PASSED: &str = "the reply-by of the message has passed";
 
 /// How a message has ended.
 pub(super) enum Ending {
@@ -200,6 +204,40 @@ impl AgentState {
         Ok(())
     }
 
+    /// Refuses a message whose `reply-by` has passed. A run that has begun makes another attempt instead, which is cancelled.
+    pub(super) async fn expire(&mut self, job: Job) -> Result<(), ActorProcessingErr> {
+        let may_be_run = self.has_journal && job.sequence.is_some();
+        if may_be_run && self.pinned_version(job.envelope.id).await?.is_some() {
+            self.run(job).await?;
+            self.after_run();
+            return Ok(());
+        }
+        self.refuse(job, Performative::Failure, TOO_LATE, REPLY_BY_PASSED)
+            .await
+    }
+
+    /// The node's answer for a run that has compensated after its `reply-by`, unless its program has replied.
+    pub(super) fn timeout_answer(&mut self, job: &Job, sent: &[Prepared]) -> Option<FinalAnswer> {
+        if !self.attempted.as_ref()?.is_compensating()
+            || !job.is_late(self.now_ms())
+            || sent
+                .iter()
+                .any(|one| is_result(&job.envelope, &one.envelope))
+        {
+            return None;
+        }
+        let answer = self.failure_answer(job, TOO_LATE, REPLY_BY_PASSED)?;
+        self.core.answered_by_node(&job.envelope);
+        Some(answer)
+    }
+
+    fn failure_answer(&self, job: &Job, kind: &'static str, reason: &str) -> Option<FinalAnswer> {
+        let AgentArguments { gateway, port, .. } = &self.arguments;
+        let act = Performative::Failure;
+        let answer = gateway.final_answer(&port.home, &job.envelope, act, kind, reason)?;
+        Some(answer.with_budget(job.spent.clone()))
+    }
+
     /// Ends a cancelled run without a reaction, and without a dead letter.
     pub(super) async fn end_cancelled(
         &mut self,
@@ -208,14 +246,11 @@ impl AgentState {
     ) -> Result<(), ActorProcessingErr> {
         self.cancel_asked_runs(job).await?;
         let (gateway, reason) = (self.arguments.gateway.clone(), &fault.reason);
-        let answer = gateway.final_answer(
-            &self.arguments.port.home,
-            &job.envelope,
-            Performative::Failure,
-            CANCELLED,
-            reason,
-        );
-        let answer = answer.map(|answer| answer.with_budget(job.spent.clone()));
+        let answer = if job.is_late(self.now_ms()) {
+            self.failure_answer(job, TOO_LATE, REPLY_BY_PASSED)
+        } else {
+            self.failure_answer(job, CANCELLED, reason)
+        };
         let ending = Ending::Cancelled(CallFailure::new(CANCELLED, reason.clone()));
         self.end_as(job, Mark::Done(job.envelope.id), answer.as_ref(), ending)
             .await?;

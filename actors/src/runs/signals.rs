@@ -26,7 +26,7 @@ pub const PROMISE_BYTES_MAX: usize = 256 << 10;
 /// A request to cancel a run.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Cancellation {
-    /// An operator, the agent that has asked, or the node at the limit `run_time`.
+    /// An operator, the agent that has asked, or the node at the limit `run_time` or the `reply-by` of the message.
     pub by: Principal,
     /// Milliseconds since the Unix epoch.
     pub at_ms: u64,

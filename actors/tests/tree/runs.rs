@@ -383,3 +383,52 @@ async fn run_sleeps_ninety_days_over_a_restart() {
         );
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn waiting_run_compensates_after_its_reply_by_and_its_sender_gets_the_timeout() {
+    // The longer compensation is ended by force after an hour.
+    for (compensation_s, end_s, is_committed) in [(100, 160, true), (9_000, 3_660, false)] {
+        let (stage, answers) = (Stage::new().await, Arc::<Mutex<Vec<_>>>::default());
+        let by_ms = stage.world.now_ms() + 60_000;
+        deploy(&stage, move |_, run, _| {
+            let run = Arc::clone(run);
+            Move::Await(Box::pin(async move {
+                sleep(&run, u64::MAX).await;
+                if !run.is_suspended() {
+                    sleep(&run, by_ms + compensation_s * 1_000).await;
+                }
+                let mut reaction = Reaction::default();
+                reaction.writes.insert("undone".into(), Some(Vec::new()));
+                Ok(reaction)
+            }))
+        })
+        .await;
+        let (run, noted) = (stage.world.message(), Arc::clone(&answers));
+        stage.play("acme/caller", move |message| {
+            let mut reaction = Reaction::default();
+            if message.performative == Performative::Failure {
+                let content: serde_json::Value = serde_json::from_slice(&message.content).unwrap();
+                noted.lock().unwrap().push(content["error"].clone());
+            } else if message.sender != Principal::Node {
+                reaction.sent.push(NewMessage {
+                    reply_by: Some(by_ms),
+                    ..draft(run, Performative::Request, JOB)
+                });
+            }
+            Ok(reaction)
+        });
+        stage.deploy("acme/caller", &[]).await;
+        let order = stage.order("acme/caller", "", Delivery::AtLeastOnce);
+        stage.tree.gateway.send(order).await.unwrap();
+        pass(end_s - 5).await;
+        assert_eq!(state_of(&stage, run), "waiting");
+        pass(10).await;
+        assert_eq!(
+            (state_of(&stage, run), stage.letters().len()),
+            ("cancelled", 0)
+        );
+        assert_eq!(*answers.lock().unwrap(), ["too-late"]);
+        let keys = stage.ledger.content.lock().unwrap().kv.clone();
+        assert_eq!(keys.keys().any(|(_, key)| key == "undone"), is_committed);
+    }
+}

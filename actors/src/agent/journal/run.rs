@@ -18,7 +18,7 @@ use super::{
     core::{CallRequest, Core, Entry, Halt, Source, StoredResult, WaitResult},
     diverged,
     rows::Rows,
-    tasks::Tasks,
+    tasks::{Deadline, Tasks},
 };
 use crate::{
     agent::{AgentArguments, may_keep},
@@ -114,7 +114,10 @@ impl Run {
             .as_ref()
             .filter(|stored| !stored.state.has_ended());
         let started_ms = begun.map_or(now_ms, |stored| stored.started_ms);
-        let tasks = Tasks::new(started_ms, programs.run_time_limit(version));
+        // A `reply-by` ends a wait outside memory, but interrupts no attempt: the caller's replay can use a late reply.
+        let missed = handled.reply_by.filter(|by_ms| *by_ms < now_ms);
+        let deadline = Deadline::of_run_time(started_ms, programs.run_time_limit(version));
+        let tasks = Tasks::new(deadline.or_reply_by(missed));
         // Before the journal is read, so that a run with a damaged one can be ended.
         if let Some(request) = tasks
             .read_cancellation(keys, handled.id, now_ms)

@@ -22,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 pub use self::open::OpenTask;
 use super::{Halted, Run, StoredResult, run::not_stored};
 use crate::{
+    agent::run_end::REPLY_BY_PASSED,
     gateway::backlog::Tally,
     own_keys::{OwnKeys, Writes, encoded},
     ports::{LedgerError, Mark, ProgramFailure, unix_ms},
@@ -34,10 +35,43 @@ use crate::{
 
 /// A run stays in memory for a shorter sleep: waking repeats its program.
 const SHORT_SLEEP_MS: u64 = 1_000;
-/// How long a run may compensate after its limit `run_time`.
+/// How long a run may compensate after its deadline.
 const COMPENSATION_MS: u64 = 3_600_000;
 /// The wall clock may jump, so it is read again.
 const SLEEP_MAX: Duration = Duration::from_secs(60);
+
+/// When the node cancels a run, and why.
+#[derive(Clone, Copy)]
+pub(super) struct Deadline {
+    at_ms: u64,
+    reason: &'static str,
+}
+
+impl Deadline {
+    pub(super) fn of_run_time(started_ms: u64, limit: Duration) -> Self {
+        Self {
+            at_ms: started_ms.saturating_add(u64::try_from(limit.as_millis()).unwrap_or(u64::MAX)),
+            reason: "it has exceeded its limit `run_time`",
+        }
+    }
+
+    /// The earlier of the two. A reply in the last millisecond is in time.
+    pub(super) const fn or_reply_by(self, reply_by: Option<u64>) -> Self {
+        match reply_by {
+            Some(by_ms) if by_ms < self.at_ms => Self {
+                at_ms: by_ms + 1,
+                reason: REPLY_BY_PASSED,
+            },
+            _ => self,
+        }
+    }
+
+    /// When the node next cancels the run, or else ends it.
+    const fn next_ms(self, is_cancelled: bool) -> u64 {
+        self.at_ms
+            .saturating_add(if is_cancelled { COMPENSATION_MS } else { 0 })
+    }
+}
 
 /// A task that needs no memory.
 struct Waiting {
@@ -66,31 +100,24 @@ pub(super) struct Tasks {
     state: Mutex<State>,
     changed: Notify,
     cancelled: CancellationToken,
-    deadline_ms: u64,
+    deadline: Deadline,
     /// Shared by the calls of agents.
     asking: RwLock<()>,
 }
 
 impl Tasks {
-    pub(super) fn new(started_ms: u64, run_time: Duration) -> Self {
+    pub(super) fn new(deadline: Deadline) -> Self {
         Self {
             state: Mutex::default(),
             changed: Notify::new(),
             cancelled: CancellationToken::new(),
-            deadline_ms: started_ms
-                .saturating_add(u64::try_from(run_time.as_millis()).unwrap_or(u64::MAX)),
+            deadline,
             asking: RwLock::default(),
         }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// When the node next cancels the run, or else ends it.
-    const fn next_deadline_ms(&self, is_cancelled: bool) -> u64 {
-        self.deadline_ms
-            .saturating_add(if is_cancelled { COMPENSATION_MS } else { 0 })
     }
 
     /// Cancels the open tasks if an operator has requested that, or the time of the run is over.
@@ -102,16 +129,16 @@ impl Tasks {
     ) -> Result<Option<Cancellation>, LedgerError> {
         let overdue = || Cancellation {
             by: Principal::Node,
-            at_ms: self.deadline_ms,
-            reason: "it has exceeded its limit `run_time`".to_owned(),
+            at_ms: self.deadline.at_ms,
+            reason: self.deadline.reason.to_owned(),
             is_forced: false,
         };
-        let Some(mut request) =
-            Cancellation::load(keys, run)?.or_else(|| (now_ms >= self.deadline_ms).then(overdue))
+        let Some(mut request) = Cancellation::load(keys, run)?
+            .or_else(|| (now_ms >= self.deadline.at_ms).then(overdue))
         else {
             return Ok(None);
         };
-        request.is_forced |= now_ms >= self.next_deadline_ms(true);
+        request.is_forced |= now_ms >= self.deadline.next_ms(true);
         self.state().cancellation = Some(request.clone());
         self.cancelled.cancel();
         Ok(Some(request))
@@ -170,7 +197,7 @@ impl Run {
             }
             tokio::select! {
                 () = signalled => {}
-                () = self.sleep_until(self.tasks.next_deadline_ms(request.is_some())) => {}
+                () = self.sleep_until(self.tasks.deadline.next_ms(request.is_some())) => {}
             }
         }
     }
@@ -269,18 +296,16 @@ impl Run {
             .iter()
             .map(|task| task.until_ms)
             .min()?
-            .min(self.tasks.next_deadline_ms(state.is_compensating));
+            .min(self.tasks.deadline.next_ms(state.is_compensating));
         if until_ms <= self.now_ms() + SHORT_SLEEP_MS
             || !awaited.iter().all(|step| state.open.contains_key(step))
         {
             return None;
         }
+        let deadline = self.tasks.deadline.or_reply_by(self.handled.reply_by);
         let suspension = Suspension {
             run: self.handled.id,
-            until_ms: self
-                .handled
-                .reply_by
-                .map_or(until_ms, |by_ms| until_ms.min(by_ms.saturating_add(1))),
+            until_ms: until_ms.min(deadline.next_ms(state.is_compensating)),
             conditions: all
                 .iter()
                 .filter_map(|task| task.condition.clone())
