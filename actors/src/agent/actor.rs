@@ -219,7 +219,7 @@ impl AgentState {
             restore_conversations(&arguments, &mut core)?;
             suspended = Suspension::load(port.own_keys())?.map(Box::new);
         }
-        core.is_blocked = suspended.is_some();
+        core.set_waiting_run(suspended.is_some());
         Ok(Self {
             core,
             version,

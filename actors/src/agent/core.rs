@@ -130,7 +130,7 @@ impl fmt::Debug for Job {
 pub(crate) enum ArrivalDecision {
     /// Pass the message to the program.
     Run(Job),
-    /// The message waits behind another of its conversation.
+    /// The message waits behind another of its conversation, or reports a timeout while a run waits.
     Parked,
     /// The message is a duplicate of one that is already handled.
     Seen,
@@ -180,6 +180,9 @@ pub(crate) struct Core {
     seen: u64,
     /// Whether a durable message has found the device of a remote agent offline, or its run waits. Later ones arrive again, and are judged then.
     pub(crate) is_blocked: bool,
+    has_waiting_run: bool,
+    /// Timeouts whose turn came while a run waited, at most one for each open conversation. They are reported after it.
+    postponed: VecDeque<Overdue>,
 }
 
 impl Core {
@@ -194,7 +197,15 @@ impl Core {
             parked: HashMap::new(),
             seen: 0,
             is_blocked: false,
+            has_waiting_run: false,
+            postponed: VecDeque::new(),
         }
+    }
+
+    /// Notes that a run begins or ceases to wait. The agent stays blocked until it reads its ledger again.
+    pub(crate) const fn set_waiting_run(&mut self, is_waiting: bool) {
+        self.has_waiting_run = is_waiting;
+        self.is_blocked |= is_waiting;
     }
 
     /// Replaces the protocols by those of a new version.
@@ -265,6 +276,10 @@ impl Core {
 
     fn judge(&mut self, job: Job, now_ms: u64) -> ArrivalDecision {
         if let Some(overdue) = &job.overdue {
+            if self.has_waiting_run {
+                self.postponed.push_back(Overdue::clone(overdue));
+                return ArrivalDecision::Parked;
+            }
             return if self.conversations.give_up(overdue) {
                 ArrivalDecision::Run(job)
             } else {
@@ -357,12 +372,15 @@ impl Core {
 
     /// When the next awaited answer is due.
     pub(crate) fn next_due(&self) -> Option<u64> {
-        self.conversations.next_due()
+        let postponed = self.postponed.front().map(|one| one.awaited.by_ms);
+        postponed.or_else(|| self.conversations.next_due())
     }
 
     /// The next overdue answer; each is reported once.
     pub(crate) fn overdue(&mut self, now_ms: u64) -> Option<Overdue> {
-        self.conversations.overdue(now_ms)
+        self.postponed
+            .pop_front()
+            .or_else(|| self.conversations.overdue(now_ms))
     }
 
     /// The delay before the next attempt, if the message has one after this failure.

@@ -117,7 +117,8 @@ impl AgentState {
             EntityEvent::Evicted(Some(suspension.until_ms)),
         ))
         .await?;
-        (self.suspended, self.core.is_blocked) = (Some(Box::new(suspension)), true);
+        self.suspended = Some(Box::new(suspension));
+        self.core.set_waiting_run(true);
         Ok(())
     }
 
@@ -170,6 +171,7 @@ impl AgentState {
             }
             let pending = port.home.ledger().pending_message(suspension.run)?;
             self.suspended = None;
+            self.core.set_waiting_run(false);
             self.come_online()?;
             // No other message has made calls.
             self.reading.has_begun = true;

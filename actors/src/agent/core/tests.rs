@@ -243,3 +243,31 @@ async fn agent_with_a_protocol_sends_a_request_to_itself() {
     let job = Job::new(Arc::new(request), None, None, Instant::now());
     run(core.offered(job, 0).unwrap());
 }
+
+#[tokio::test]
+async fn parked_timeout_is_reported_after_a_waiting_run() {
+    let mut core = core();
+    let failed = run(core.offered(job(Some(1), 1), 0).unwrap());
+    core.failed(failed, &trap());
+    core.declare(vec![Protocol::Request]);
+    let request = Envelope {
+        reply_by: Some(100),
+        ..envelope(Uuid::from_u128(2), "acme/self", "acme/peer")
+    };
+    core.says(&request, false).unwrap();
+    let report = |core: &mut Core| {
+        let mut report = job(None, 1);
+        report.overdue = Some(Box::new(core.overdue(101).unwrap()));
+        core.recovered(report, 101)
+    };
+    assert!(matches!(report(&mut core), ArrivalDecision::Parked));
+    core.set_waiting_run(true);
+    run(core.due(request.conversation, 101).unwrap());
+    let postponed = core.unparked(request.conversation, 101);
+    assert!(matches!(postponed, Some(ArrivalDecision::Parked)));
+    assert!(core.unparked(request.conversation, 101).is_none());
+    core.set_waiting_run(false);
+    assert_eq!(core.next_due(), Some(100));
+    run(report(&mut core));
+    assert_eq!(core.next_due(), None);
+}
