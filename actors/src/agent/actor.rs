@@ -37,7 +37,7 @@ use crate::{
     outage::outage,
     ports::{Instance, InstanceSlot, LedgerError, Programs, Version, unix_ms},
     registry::Registry,
-    runs::suspension::Suspension,
+    runs::{has_run_keys, suspension::Suspension},
     supervision::Admitted,
 };
 
@@ -92,6 +92,8 @@ pub(crate) struct AgentState {
     pub(super) suspended: Option<Box<Suspension>>,
     /// Whether the journal may have entries. Otherwise it is not read.
     pub(super) has_journal: bool,
+    /// The same for the records and cancellations of runs, which only an agent that has had `journal_bytes` can have.
+    pub(super) may_have_runs: bool,
     /// Whether the agent stops, and has left a message that no other may overtake, such as one with calls.
     pub(super) has_left_call: bool,
     pub(super) timer_queue: TimerQueue,
@@ -220,6 +222,8 @@ impl AgentState {
             suspended = Suspension::load(port.own_keys())?.map(Box::new);
         }
         core.set_waiting_run(suspended.is_some());
+        let may_have_runs = arguments.programs.journal_limit(&version) > 0
+            || (has_own_keys && has_run_keys(port.own_keys())?);
         Ok(Self {
             core,
             version,
@@ -231,6 +235,7 @@ impl AgentState {
             attempted: None,
             suspended,
             has_journal: has_own_keys && !Journal(port.own_keys()).is_empty()?,
+            may_have_runs,
             has_left_call: entity.is_none(),
             entity: entity.unwrap_or_default(),
             timer_queue: TimerQueue::new(port, has_own_keys, unix_ms(arguments.gateway.now()))?,
@@ -367,6 +372,10 @@ impl AgentState {
             }
             self.arguments.port.idle.note_use();
             self.version = handover.version;
+            // A queued run may have been cancelled under a version that this actor has skipped.
+            self.may_have_runs = self.may_have_runs
+                || self.arguments.programs.journal_limit(&self.version) > 0
+                || has_run_keys(self.arguments.port.own_keys()).unwrap_or(true);
             (self.canary, self.canary_instance) = (self.arguments.port.canary(), None);
         }
     }

@@ -130,6 +130,7 @@ impl AgentState {
         if let Some(run) = run {
             Box::pin(close(&run, &mut attempt, role == Role::Canary)).await;
             self.has_journal |= run.has_rows();
+            self.may_have_runs = true;
             if let Attempt::Ended(Delivered { usage, .. }, _) = attempt
                 && run.is_suspended()
             {

@@ -100,7 +100,7 @@ impl AgentState {
             if self.is_cancelled(&job)? {
                 return Box::pin(self.skip(job, "cancelled", "the timer was cancelled")).await;
             }
-            if self.has_journal && job.sequence.is_some() {
+            if self.may_have_runs && self.has_journal && job.sequence.is_some() {
                 self.pinned = Box::pin(self.pinned_version(job.envelope.id)).await?;
             }
             if self.lacks_permit() {

@@ -86,7 +86,7 @@ impl AgentState {
             return Ok(None);
         }
         let is_run = self.attempted.is_some() || self.journal_limit(job, Role::Current).is_some();
-        if !is_run && !self.has_journal {
+        if !is_run && !self.may_have_runs {
             return Ok(None);
         }
         let stored = RunRecord::load(self.arguments.port.own_keys(), job.envelope.id)?;
@@ -206,7 +206,7 @@ impl AgentState {
 
     /// Refuses a message whose `reply-by` has passed. A run that has begun makes another attempt instead, which is cancelled.
     pub(super) async fn expire(&mut self, job: Job) -> Result<(), ActorProcessingErr> {
-        let may_be_run = self.has_journal && job.sequence.is_some();
+        let may_be_run = self.may_have_runs && job.sequence.is_some();
         if may_be_run && self.pinned_version(job.envelope.id).await?.is_some() {
             self.run(job).await?;
             self.after_run();

@@ -21,7 +21,7 @@ pub(crate) mod suspension;
 pub use approval::{Approval, ApprovalState, Decision, HeldCall};
 pub use observer::RunObserver;
 pub(crate) use observer::Runs;
-pub(crate) use record::has_open_runs;
 pub use record::{RunDetails, RunRecord, RunState, RunStep};
+pub(crate) use record::{has_open_runs, has_run_keys};
 pub use search::FoundRun;
 pub use signals::{CANCELLED, Cancellation, PROMISE_BYTES_MAX, PromiseToken, SignalError};

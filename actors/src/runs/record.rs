@@ -143,6 +143,11 @@ pub(crate) fn has_open_runs(
         .is_empty())
 }
 
+/// Whether an agent or entity has the record or the cancellation of any run.
+pub(crate) fn has_run_keys(keys: OwnKeys<'_>) -> Result<bool, LedgerError> {
+    Ok(!keys.list(RUNS, 1)?.is_empty() || !keys.list(&[INDEXED, BY_ID].concat(), 1)?.is_empty())
+}
+
 impl RunRecord {
     pub(crate) fn queued(message: &Envelope, receiver: &Address, version: &Version) -> Self {
         Self {

@@ -432,3 +432,24 @@ async fn waiting_run_compensates_after_its_reply_by_and_its_sender_gets_the_time
         assert_eq!(keys.keys().any(|(_, key)| key == "undone"), is_committed);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn agent_that_asks_without_a_journal_reads_no_keys_of_runs() {
+    let stage = Stage::new().await;
+    stage.play("acme/silent", |_| Ok(Reaction::default()));
+    stage.deploy("acme/silent", &[]).await;
+    let world = Arc::clone(&stage.world);
+    stage.direct(JOB, move |scene| {
+        if scene.text() == "ask" && scene.replies.is_empty() {
+            return Move::Ask(draft(world.message(), Performative::Request, "acme/silent"));
+        }
+        Move::End(Ok(Reaction::default()))
+    });
+    stage.deploy(JOB, &[]).await;
+    send(&stage, "ask").await;
+    pass(100).await;
+    stage.ledger.content.lock().unwrap().run_keys_read = 0;
+    start_run(&stage).await;
+    let content = stage.ledger.content.lock().unwrap();
+    assert_eq!((content.pending.len(), content.run_keys_read), (0, 0));
+}
