@@ -122,6 +122,9 @@ impl AgentState {
                 continue;
             }
             let role = self.role(&job);
+            if let Some(fault) = self.cancellation_without_journal(&job, role)? {
+                break (without_instance(fault, Usage::default()), lock);
+            }
             let begun = self.canary.as_ref().map(|_| Instant::now());
             match self.attempt(&job, role).await {
                 Attempt::Ended(

@@ -89,8 +89,9 @@ impl AgentState {
         if !is_run && !self.may_have_runs {
             return Ok(None);
         }
-        let stored = RunRecord::load(self.arguments.port.own_keys(), job.envelope.id)?;
-        if !is_run && stored.is_none() {
+        let (keys, id) = (self.arguments.port.own_keys(), job.envelope.id);
+        let stored = RunRecord::load(keys, id)?;
+        if !is_run && stored.is_none() && Cancellation::load(keys, id)?.is_none() {
             return Ok(None);
         }
         let sent: Vec<_> = sent.into_iter().cloned().collect();
@@ -236,6 +237,20 @@ impl AgentState {
         let act = Performative::Failure;
         let answer = gateway.final_answer(&port.home, &job.envelope, act, kind, reason)?;
         Some(answer.with_budget(job.spent.clone()))
+    }
+
+    /// The failure of a run that was cancelled before its agent lost its journal. With one, the attempt reads the cancellation.
+    pub(super) fn cancellation_without_journal(
+        &self,
+        job: &Job,
+        role: Role,
+    ) -> Result<Option<ProgramFailure>, LedgerError> {
+        if !self.may_have_runs || job.sequence.is_none() || self.journal_limit(job, role).is_some()
+        {
+            return Ok(None);
+        }
+        let request = Cancellation::load(self.arguments.port.own_keys(), job.envelope.id)?;
+        Ok(request.map(|request| ProgramFailure::lasting(CANCELLED, request.text())))
     }
 
     /// Ends a cancelled run without a reaction, and without a dead letter.

@@ -14,6 +14,7 @@ use caxton_actors::{
     new_message::NewMessage,
     own_keys::Bytes,
     ports::{Ids as _, Ledger as _, LedgerError, ProgramFailure, Reaction},
+    runs::Cancellation,
 };
 use caxton_capabilities::{MessageId, Principal, Quota};
 
@@ -452,4 +453,25 @@ async fn agent_that_asks_without_a_journal_reads_no_keys_of_runs() {
     start_run(&stage).await;
     let content = stage.ledger.content.lock().unwrap();
     assert_eq!((content.pending.len(), content.run_keys_read), (0, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn queued_run_stays_cancelled_when_its_agent_loses_its_journal() {
+    let stage = Stage::new().await;
+    let due_ms = stage.world.now_ms() + 60_000;
+    deploy(&stage, move |_, run, _| sleep_until(run, due_ms)).await;
+    start_run(&stage).await;
+    let (gateway, queued) = (&stage.tree.gateway, send(&stage, "").await);
+    let request = Cancellation {
+        by: Principal::Node,
+        at_ms: 0,
+        reason: String::new(),
+        is_forced: false,
+    };
+    let found = gateway.find_run(queued).unwrap().unwrap();
+    gateway.cancel_run(&found, &request).await.unwrap();
+    stage.deploy(JOB, &[]).await;
+    let stage = stage.restarted().await;
+    pass(60).await;
+    assert_eq!(state_of(&stage, queued), "cancelled");
 }
