@@ -37,7 +37,10 @@ use crate::{
     outage::outage,
     ports::{Instance, InstanceSlot, LedgerError, Programs, Version, unix_ms},
     registry::Registry,
-    runs::{has_run_keys, suspension::Suspension},
+    runs::{
+        has_run_keys,
+        suspension::{CountedBacklog, Suspension},
+    },
     supervision::Admitted,
 };
 
@@ -90,6 +93,7 @@ pub(crate) struct AgentState {
     pub(super) attempted: Option<Arc<Run>>,
     /// The run that waits. No other message runs meanwhile.
     pub(super) suspended: Option<Box<Suspension>>,
+    pub(super) counted: Option<Box<CountedBacklog>>,
     /// Whether the journal may have entries. Otherwise it is not read.
     pub(super) has_journal: bool,
     /// The same for the records and cancellations of runs, which only an agent that has had `journal_bytes` can have.
@@ -234,6 +238,7 @@ impl AgentState {
             pinned: None,
             attempted: None,
             suspended,
+            counted: None,
             has_journal: has_own_keys && !Journal(port.own_keys()).is_empty()?,
             may_have_runs,
             has_left_call: entity.is_none(),

@@ -206,6 +206,9 @@ impl AgentState {
         timers: TimerChanges,
         writes: &mut Writes,
     ) -> Result<(), LedgerError> {
+        if let (Some(counted), Some(sequence)) = (&mut self.counted, job.sequence) {
+            counted.remove(sequence, &job.envelope);
+        }
         let journal = Journal(self.arguments.port.own_keys());
         match mark {
             Mark::Done(id) if self.has_journal && job.attempts > 0 => {

@@ -22,7 +22,7 @@ use crate::{
     runs::{
         ApprovalState, RunRecord, RunState,
         signals::approvals,
-        suspension::{Suspension, WakeCondition},
+        suspension::{CountedBacklog, Suspension, WakeCondition},
     },
 };
 
@@ -82,7 +82,11 @@ impl AgentState {
         let Some((mut suspension, waits_for)) = run.suspension() else {
             return Ok(());
         };
-        suspension.backlog.last = job.sequence.unwrap_or_default();
+        let (sequence, counted) = (job.sequence.unwrap_or_default(), self.counted.take());
+        match counted.and_then(|counted| counted.rest(sequence, &job.envelope)) {
+            Some(rest) => (suspension.last_counted, suspension.backlog) = rest,
+            None => suspension.backlog.last = sequence,
+        }
         if let Some(entity) = &port.entity {
             entity.release_subscriptions();
             self.end_instances();
@@ -170,6 +174,9 @@ impl AgentState {
                 break;
             }
             let pending = port.home.ledger().pending_message(suspension.run)?;
+            self.counted = pending
+                .as_ref()
+                .map(|(_, run)| Box::new(CountedBacklog::behind(suspension, run.sequence)));
             self.suspended = None;
             self.core.set_waiting_run(false);
             self.come_online()?;

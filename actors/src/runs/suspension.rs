@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::{Cancellation, signals::Promise};
 use crate::{
     agent::awaits_reply,
+    envelope::Envelope,
     gateway::backlog::Tally,
     own_keys::{OwnKeys, RUNS, Writes, encoded},
     ports::LedgerError,
@@ -35,6 +36,42 @@ pub(crate) struct Suspension {
     /// The last message that is known to wait behind the run. Not its sequence, which changes when the agent moves.
     pub(crate) last_counted: MessageId,
     pub(crate) backlog: Tally,
+}
+
+/// The messages behind a run that has woken. The next run that waits continues this count: otherwise a queue of such runs would be
+/// read once for each of them.
+///
+/// A message that expires during a wait is not subtracted, so the count can be too high until the next recount.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct CountedBacklog {
+    /// The sequence of that run.
+    after: u64,
+    last_counted: MessageId,
+    tally: Tally,
+}
+
+impl CountedBacklog {
+    pub(crate) const fn behind(woken: &Suspension, sequence: u64) -> Self {
+        Self {
+            after: sequence,
+            last_counted: woken.last_counted,
+            tally: woken.backlog,
+        }
+    }
+
+    /// Subtracts a message, if it was counted.
+    pub(crate) fn remove(&mut self, sequence: u64, message: &Envelope) {
+        if self.after < sequence && sequence <= self.tally.last && message.starts_run() {
+            self.tally.remove(message);
+        }
+    }
+
+    /// The last counted message and the backlog behind this run; `None` if they must be counted again.
+    pub(crate) fn rest(mut self, sequence: u64, run: &Envelope) -> Option<(MessageId, Tally)> {
+        self.remove(sequence, run);
+        let is_valid = (self.after..self.tally.last).contains(&sequence);
+        (is_valid && !self.tally.is_due_for_recount()).then_some((self.last_counted, self.tally))
+    }
 }
 
 impl Suspension {
@@ -91,5 +128,51 @@ impl Suspension {
             .next_pending(keys.agent, stored.backlog.last)?
             .is_none()
             && !stored.is_due(keys, now_ms)?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use uuid::Uuid;
+
+    use super::*;
+    use crate::{ports::Pending, testing::envelope};
+
+    #[test]
+    fn next_run_continues_the_count_until_half_of_the_backlog_has_left() {
+        let message = Arc::new(envelope(Uuid::from_u128(1), "acme/caller", "acme/job"));
+        let mut tally = Tally::default();
+        for sequence in 3..=6 {
+            tally.add(&Pending {
+                sequence,
+                attempts: 0,
+                envelope: Arc::clone(&message),
+            });
+        }
+        for (ended, waiting, subtracted) in [
+            (vec![], 2, Some(0)),
+            (vec![1, 2, 7], 3, Some(1)),
+            (vec![2, 3], 4, Some(2)),
+            (vec![2, 3, 4], 5, None),
+            (vec![2], 1, None),
+            (vec![2], 7, None),
+        ] {
+            let mut counted = CountedBacklog {
+                after: 2,
+                last_counted: message.id,
+                tally,
+            };
+            for sequence in ended {
+                counted.remove(sequence, &message);
+            }
+            let expected = subtracted.map(|count| {
+                let mut rest = tally;
+                (0..count).for_each(|_| rest.remove(&message));
+                (message.id, rest)
+            });
+            assert_eq!(counted.rest(waiting, &message), expected, "{waiting}");
+        }
     }
 }

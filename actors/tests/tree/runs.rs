@@ -475,3 +475,25 @@ async fn queued_run_stays_cancelled_when_its_agent_loses_its_journal() {
     pass(60).await;
     assert_eq!(state_of(&stage, queued), "cancelled");
 }
+
+#[tokio::test(start_paused = true)]
+async fn queue_of_waiting_runs_is_not_read_again_for_each() {
+    let stage = Stage::new().await;
+    deploy(&stage, |scene, run, _| {
+        sleep_until(run, scene.text().parse().unwrap())
+    })
+    .await;
+    let first_ms = stage.world.now_ms() + 10_000;
+    for nth in 0..300 {
+        send(&stage, &(first_ms + nth * 2_000).to_string()).await;
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    pass(620).await;
+    let content = stage.ledger.content.lock().unwrap();
+    assert_eq!((content.pending.len(), content.letters.len()), (0, 0));
+    assert!(
+        content.messages_read < 300 * 299 / 2,
+        "{}",
+        content.messages_read
+    );
+}
