@@ -497,3 +497,28 @@ async fn queue_of_waiting_runs_is_not_read_again_for_each() {
         content.messages_read
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn reply_by_counts_from_the_start_of_a_replay_in_all_its_attempts() {
+    let (stage, starts) = (Stage::new().await, Arc::<Mutex<Vec<_>>>::default());
+    let (world, noted) = (Arc::clone(&stage.world), Arc::clone(&starts));
+    deploy(&stage, move |_, run, _| {
+        let read_ms = run.wall_clock(world.now_ms() * 1_000_000) / 1_000_000;
+        noted.lock().unwrap().push(run.request_start_ms(read_ms));
+        call(run, 1);
+        Move::End(Err(trap()))
+    })
+    .await;
+    start_run(&stage).await;
+    let replay_ms = stage.world.now_ms();
+    {
+        let mut content = stage.ledger.content.lock().unwrap();
+        let agent = *content.agents.keys().next().unwrap();
+        content.replay(agent);
+    }
+    let _stage = stage.restarted().await;
+    pass(10).await;
+    let starts = starts.lock().unwrap();
+    assert_eq!(*starts, [[starts[0]; 3], [starts[3]; 3]].concat());
+    assert!(starts[0] < replay_ms && replay_ms <= starts[3]);
+}

@@ -169,6 +169,13 @@ impl Run {
         self.state().record.clone()
     }
 
+    /// The time from which a relative `reply-by` counts, given the journal's reading of the clock at its request. A replay repeats
+    /// old readings, so there it is the start of the replay.
+    #[must_use]
+    pub fn request_start_ms(&self, read_ms: u64) -> u64 {
+        read_ms.max(self.state().record.started_ms)
+    }
+
     /// Whether the attempt follows a wait, not a failure.
     #[must_use]
     pub fn is_woken(&self) -> bool {
