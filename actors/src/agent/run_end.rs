@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     envelope::{Envelope, Performative, Step},
-    gateway::{FinalAnswer, Gateway, Prepared, Refusal},
+    gateway::{AgentPort, FinalAnswer, Gateway, Prepared, Refusal},
     labels,
     new_message::{NewMessage, ProtocolChoice},
     own_keys::Writes,
@@ -66,10 +66,7 @@ pub(super) struct EndedRun {
 impl EndedRun {
     /// Only after that commit.
     pub(super) fn report(&self, gateway: &Gateway) {
-        if let Some(observer) = gateway.runs().observer.get() {
-            observer.run_ended(&self.record, &self.details);
-        }
-        gateway.runs().streams.ended(self.record.id);
+        gateway.runs().report_end(&self.record, &self.details);
     }
 }
 
@@ -286,7 +283,18 @@ impl AgentState {
     /// Cancels the runs that a cancelled or refused run has asked, as far as its agent may send to them.
     pub(super) async fn cancel_asked_runs(&mut self, job: &Job) -> Result<(), LedgerError> {
         let AgentArguments { gateway, port, .. } = &self.arguments;
-        for (run, receiver) in Journal(port.own_keys()).unanswered(job.envelope.id)? {
+        gateway.cancel_runs_asked_by(port, &job.envelope).await
+    }
+}
+
+impl Gateway {
+    /// Sends a cancellation for each unanswered request in the journal of `handled`.
+    pub(crate) async fn cancel_runs_asked_by(
+        &self,
+        port: &AgentPort,
+        handled: &Envelope,
+    ) -> Result<(), LedgerError> {
+        for (run, receiver) in Journal(port.own_keys()).unanswered(handled.id)? {
             let request = NewMessage {
                 reply_with: Some(labels::of_cancellation(run)),
                 protocol: ProtocolChoice::None,
@@ -297,9 +305,9 @@ impl AgentState {
                     Arc::default(),
                 )
             };
-            if let Ok(prepared) = gateway.prepare_sent(port, &job.envelope, request, gateway.now())
-                && let Err(Refusal::NotDurable(error)) = gateway
-                    .send_call(port, prepared, Some(job.envelope.id), Writes::new())
+            if let Ok(prepared) = self.prepare_sent(port, handled, request, self.now())
+                && let Err(Refusal::NotDurable(error)) = self
+                    .send_call(port, prepared, Some(handled.id), Writes::new())
                     .await
             {
                 return Err(error);

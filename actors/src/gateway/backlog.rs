@@ -52,9 +52,22 @@ pub(crate) struct Tally {
     pub(crate) last: u64,
     messages: usize,
     bytes: usize,
+    /// The number of messages that were subtracted.
+    removed: usize,
 }
 
 impl Tally {
+    pub(crate) fn remove(&mut self, envelope: &Envelope) {
+        self.messages = self.messages.saturating_sub(1);
+        self.bytes = self.bytes.saturating_sub(size(envelope));
+        self.removed += 1;
+    }
+
+    /// Whether more messages have left than remain, so that a new count costs less than one read for each that has left.
+    pub(crate) const fn is_due_for_recount(&self) -> bool {
+        self.removed > self.messages
+    }
+
     pub(crate) fn add(&mut self, pending: &Pending) {
         self.last = pending.sequence;
         self.messages += 1;

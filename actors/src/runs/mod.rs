@@ -23,5 +23,5 @@ pub use observer::RunObserver;
 pub(crate) use observer::Runs;
 pub use record::{RunDetails, RunRecord, RunState, RunStep};
 pub(crate) use record::{has_open_runs, has_run_keys};
-pub use search::FoundRun;
+pub use search::{FoundRun, ListPage, ListRange};
 pub use signals::{CANCELLED, Cancellation, PROMISE_BYTES_MAX, PromiseToken, SignalError};

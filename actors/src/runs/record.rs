@@ -178,6 +178,17 @@ impl RunRecord {
         keys.get(&format!("{INDEXED}{BY_ID}{run}"))
     }
 
+    /// The runs of an agent or entity that have made a call, and have not ended.
+    pub(crate) fn unfinished(keys: OwnKeys<'_>) -> Result<Vec<Self>, LedgerError> {
+        let mut found = Vec::new();
+        for key in keys.list(&[INDEXED, BY_VERSION].concat(), usize::MAX)? {
+            if let Some(Ok(run)) = key.rsplit('/').next().map(str::parse) {
+                found.extend(Self::load(keys, run)?);
+            }
+        }
+        Ok(found)
+    }
+
     /// Its name in [`BY_TIME`], which has all that lists select by.
     pub(super) fn listed_name(&self) -> String {
         format!(

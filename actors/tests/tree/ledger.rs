@@ -10,7 +10,7 @@ use std::{
 
 use caxton_actors::{
     envelope::Envelope,
-    own_keys::{INDEXED, Writes},
+    own_keys::{INDEXED, RUNS, Writes},
     ports::{
         Acceptance, AgentRecord, DeadLetter, Deletion, Early, EntityPage, EntityQuery,
         EntityRecord, EntityRef, EntityTotals, KeyedRequest, Ledger, LedgerError, Mark, Pending,
@@ -25,6 +25,9 @@ use tokio::sync::{Semaphore, watch};
 #[derive(Clone, Default)]
 pub(crate) struct Content {
     next: u64,
+    /// How many pending messages, and how many keys about runs, were read.
+    pub(crate) messages_read: usize,
+    pub(crate) run_keys_read: usize,
     known: HashSet<MessageId>,
     pub(crate) pending: BTreeMap<(AgentId, u64), Pending>,
     pub(crate) kv: BTreeMap<(AgentId, String), Vec<u8>>,
@@ -400,14 +403,16 @@ impl Ledger for Memory {
         after: u64,
         limit: usize,
     ) -> Result<Vec<Pending>, LedgerError> {
-        let content = self.content.lock().unwrap();
+        let mut content = self.content.lock().unwrap();
         let of_agent = content
             .pending
             .range((agent, after + 1)..=(agent, u64::MAX));
-        Ok(of_agent
+        let page: Vec<_> = of_agent
             .take(limit)
             .map(|(_, pending)| pending.clone())
-            .collect())
+            .collect();
+        content.messages_read += page.len();
+        Ok(page)
     }
 
     fn last_pending(&self, agent: AgentId) -> Result<u64, LedgerError> {
@@ -465,7 +470,8 @@ impl Ledger for Memory {
     }
 
     fn kv_get(&self, agent: AgentId, key: &str) -> Result<Option<Vec<u8>>, LedgerError> {
-        let content = self.content.lock().unwrap();
+        let mut content = self.content.lock().unwrap();
+        content.run_keys_read += usize::from(key.starts_with(INDEXED) || key.starts_with(RUNS));
         Ok(content.kv.get(&(agent, key.to_owned())).cloned())
     }
 

@@ -264,6 +264,51 @@ async fn reply_whose_label_names_a_row_of_a_run_is_a_dead_letter() {
     assert_eq!(stage.letters(), ["failed", "too-late"]);
 }
 
+fn first_page(limit: usize, names_max: usize) -> caxton_actors::runs::ListRange {
+    caxton_actors::runs::ListRange {
+        after: None,
+        limit,
+        names_max,
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn search_for_a_page_is_bounded_and_its_cursor_names_no_run() {
+    let stage = Stage::new().await;
+    deploy(&stage, |_, _, _| Move::End(Ok(Reaction::default()))).await;
+    for _ in 0..3 {
+        start_run(&stage).await;
+    }
+    let (gateway, mut range) = (&stage.tree.gateway, first_page(9, 2));
+    let all = gateway.list_runs(|_, _| true, &first_page(9, 9)).unwrap();
+    range.after = gateway.list_runs(|_, _| false, &range).unwrap().next;
+    assert!(range.after.as_ref().unwrap().ends_with(&"0".repeat(26)));
+    let rest = gateway.list_runs(|_, _| true, &range).unwrap();
+    assert_eq!((rest.items.len(), rest.next), (1, None));
+    assert_eq!(rest.items[0].id, all.items[2].id);
+}
+
+#[tokio::test(start_paused = true)]
+async fn page_without_a_wanted_run_of_a_moving_agent_is_incomplete() {
+    let stage = Stage::new().await;
+    deploy(&stage, |_, _, _| Move::End(Ok(Reaction::default()))).await;
+    start_run(&stage).await;
+    let (gateway, range) = (&stage.tree.gateway, first_page(9, 9));
+    let listed = |is_wanted: bool| {
+        let page = gateway.list_runs(|_, _| is_wanted, &range).unwrap();
+        (page.items.len(), page.is_incomplete)
+    };
+    assert_eq!(listed(true), (1, false));
+    // As during a move, the owner of the rows does not run in their ledger.
+    let owner = stage.world.agent();
+    let rows = std::mem::take(&mut stage.ledger.content.lock().unwrap().kv);
+    stage.ledger.content.lock().unwrap().kv = rows
+        .into_iter()
+        .map(|((_, key), value)| ((owner, key), value))
+        .collect();
+    assert_eq!([true, false].map(listed), [(0, true), (0, false)]);
+}
+
 #[tokio::test(start_paused = true)]
 async fn only_the_last_thousand_runs_are_kept() {
     let stage = Stage::new().await;
@@ -280,12 +325,11 @@ async fn only_the_last_thousand_runs_are_kept() {
         tokio::time::sleep(Duration::from_millis(5)).await;
         keys.push(stage.ledger.content.lock().unwrap().kv.len());
     }
-    let mut listed = gateway.list_runs(|_, _| true, None, 600).unwrap();
-    listed.extend(
-        gateway
-            .list_runs(|_, _| true, Some(&listed[599].cursor()), 600)
-            .unwrap(),
-    );
+    let mut range = first_page(600, usize::MAX);
+    let first = gateway.list_runs(|_, _| true, &range).unwrap();
+    range.after = first.next;
+    let mut listed = first.items;
+    listed.extend(gateway.list_runs(|_, _| true, &range).unwrap().items);
     assert_eq!(
         Vec::from_iter(listed.iter().rev().map(|run| run.id)),
         ids[2..]

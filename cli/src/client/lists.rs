@@ -10,6 +10,8 @@ use crate::error::CliError;
 
 /// Items requested per page: as many as nodes permit, because each page counts towards the limit of requests.
 const PAGE_ITEMS: usize = 1_000;
+/// A node that has searched long without a match returns an empty page with a cursor. This many cover 20 million runs.
+const EMPTY_PAGES_MAX: usize = 1_000;
 
 /// A list, as a node sends it.
 #[derive(Deserialize)]
@@ -65,6 +67,7 @@ impl Client {
         let mut items: Vec<T> = Vec::new();
         let mut cursor: Option<String> = None;
         let mut missing = BTreeSet::new();
+        let mut empty_pages = 0;
         while items.len() < limit {
             let page = request
                 .clone()
@@ -82,7 +85,8 @@ impl Client {
                 }) => {
                     missing.extend(missing_nodes);
                     // Protects from endless paging through empty pages.
-                    let ended = next.is_none() || more.is_empty() || next == cursor;
+                    empty_pages += usize::from(more.is_empty());
+                    let ended = next.is_none() || next == cursor || empty_pages > EMPTY_PAGES_MAX;
                     items.extend(more);
                     cursor = next;
                     if ended {

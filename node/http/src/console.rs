@@ -84,7 +84,7 @@ impl ConsoleService {
                     .as_ref()
                     .map(|secret| Zeroizing::new(secret.expose().to_owned())),
                 scopes: oidc.scopes.0.iter().cloned().collect(),
-                redirect_url: oidc.redirect_url.clone(),
+                redirect_url: app.config.redirect_url(),
             };
             Provider::new(settings, app.outbound.client())
         });

@@ -24,6 +24,7 @@ use tokio::time::Instant;
 use super::{
     call::Call,
     convert,
+    deploy_changes::changes_of,
     deploy_checks::{checked, refuse_widened},
     forward::{PARTITION, Resend, at_leader},
     incomplete::stored,
@@ -316,7 +317,7 @@ fn deployed(
         dry_run,
         created_tenant,
         agent: convert::whole_agent(node, &plan.record),
-        changes: plan.changes.into_iter().map(convert::change).collect(),
+        changes: changes_of(node, &plan),
         took_us: convert::micros(begun.elapsed()),
     })
 }

@@ -92,6 +92,7 @@ mod dead_letter_batches;
 mod dead_letters;
 mod departures;
 mod deploy;
+mod deploy_changes;
 mod deploy_checks;
 mod dispatch;
 mod drain;

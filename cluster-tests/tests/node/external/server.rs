@@ -126,11 +126,11 @@ impl Server {
     }
 
     pub(crate) fn refuse_next(&self, calls: usize, status: u16, retry_after: u32) {
-        let refusal = response(
-            status,
-            &format!("retry-after: {retry_after}\r\n"),
-            "refused",
-        );
+        self.refuse_next_with(calls, status, retry_after, "refused");
+    }
+
+    pub(crate) fn refuse_next_with(&self, calls: usize, status: u16, retry_after: u32, body: &str) {
+        let refusal = response(status, &format!("retry-after: {retry_after}\r\n"), body);
         self.state
             .send_modify(|state| state.refusals = vec![refusal; calls]);
     }

@@ -72,7 +72,7 @@ async fn calls_of_servers_and_agents_overlap_with_and_without_a_run() -> Result<
 
 #[tokio::test(flavor = "multi_thread")]
 async fn waiting_run_leaves_memory_and_its_url_wakes_it_after_a_kill() -> Result<()> {
-    let mut site = site("isolation: process").await?;
+    let mut site = site("isolation: process\napi: {public_url: 'https://a.example/'}").await?;
     let script = "log begun\nappend order first\ninto url promise-url paid\ninto id send-id job quiet\nheader sent $id\ninto x fetch POST URL/small $url\nstart nap 7776000000\nstart promise paid\nany\nnap 1200";
     let id = site.begin_waiting("job/7", script).await?;
     let next = site
@@ -83,6 +83,7 @@ async fn waiting_run_leaves_memory_and_its_url_wakes_it_after_a_kill() -> Result
     assert_eq!(site.shown(&next)?.state, "queued");
     contains(&site.shown(&id)?.waits_for.join(","), "promise paid")?;
     let url = site.server.last()?.body;
+    contains(&url, "https://a.example/promises/")?;
     let (start, secret) = url[url.find("/promises/").unwrap()..]
         .rsplit_once('.')
         .unwrap();

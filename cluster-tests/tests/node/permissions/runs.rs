@@ -171,6 +171,7 @@ async fn runs(home: &Home, viewer: &Client, stranger: &Client) -> Result<()> {
     let value = r#"{"content": "120"}"#;
     for (client, path, body, status) in [
         (&neighbour, &run, "", 404),
+        (&neighbour, &fill(paths::RUN_STREAM, &[&id]), "", 404),
         (&neighbour, &cancel, "{}", 404),
         (&observer, &cancel, "{}", 403),
         (viewer, &cancel, "{}", 403),
@@ -189,6 +190,10 @@ async fn runs(home: &Home, viewer: &Client, stranger: &Client) -> Result<()> {
         result.is_object() && result["content"].is_null(),
         "{result}"
     );
+    let stream = fill(paths::RUN_STREAM, &[&id]);
+    for (client, status) in [(viewer, 403), (&sender, 200)] {
+        assert_eq!(ask(client, &stream, "").await?.0, status);
+    }
     assert_eq!(ask(&sender, &cancel, "{}").await?.0, 409);
 
     let later = waiting_run(home, &sender, "b", "promise paid\ncheck").await?;

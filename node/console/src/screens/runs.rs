@@ -4,6 +4,7 @@ use caxton_api::{
     paths::{self, fill},
     types::{Approval, Message, Page as List, Run},
 };
+use serde::de::DeserializeOwned;
 
 use super::agents::TABS;
 use crate::{
@@ -15,6 +16,8 @@ use crate::{
 
 const RUNS: &str = "/console/runs";
 const APPROVALS: &str = "/console/approvals";
+/// Empty pages of the API that one page of the console skips. A node searches 20,000 runs for each.
+const EMPTY_PAGES_MAX: usize = 10;
 
 fn page(title: &str, sections: Vec<Section>) -> Page {
     Page::new("Agents", title, sections).tabs(TABS)
@@ -27,7 +30,7 @@ pub(super) fn links(address: &str) -> [Cell; 2] {
 }
 
 /// The request for a page of a list. The field `agent` is a name or an address.
-fn list_path(visit: &Visit, path: &str, state: &str) -> String {
+fn list_path(visit: &Visit, path: &str, state: &str, cursor: &str) -> String {
     let typed = format::typed_address(visit.fields.get("agent"));
     let (tenant, rest) = typed.split_once('/').unwrap_or(("", &typed));
     let (agent, entity) = rest.split_once('/').unwrap_or((rest, ""));
@@ -38,9 +41,32 @@ fn list_path(visit: &Visit, path: &str, state: &str) -> String {
             ("agent", agent),
             ("entity", entity),
             ("state", state),
-            ("cursor", visit.fields.get("cursor")),
+            ("cursor", cursor),
         ],
     )
+}
+
+/// The next page of a list that has items, or that is incomplete.
+async fn list<T: DeserializeOwned>(visit: &Visit, path: &str, state: &str) -> Fetched<List<T>> {
+    let first = list_path(visit, path, state, visit.fields.get("cursor"));
+    let mut found: List<T> = visit.get(&first).await?;
+    for _ in 0..EMPTY_PAGES_MAX {
+        let is_empty = found.items.is_empty() && found.missing_nodes.is_empty();
+        let Some(next) = found.next.clone().filter(|_| is_empty) else {
+            break;
+        };
+        found = visit.get(&list_path(visit, path, state, &next)).await?;
+    }
+    Ok(found)
+}
+
+/// The text of a table without rows. `at_end` applies only if the whole list was searched.
+fn empty_text<T>(found: &List<T>, at_end: &'static str) -> &'static str {
+    if found.next.is_some() {
+        "None so far. The next page continues the search."
+    } else {
+        at_end
+    }
 }
 
 fn agent_field(visit: &Visit) -> Field {
@@ -65,9 +91,7 @@ pub(super) async fn runs(visit: &Visit) -> Fetched<Page> {
         visit.fields.pairs(&["agent", "state"]),
         visit.fields.get("state"),
     );
-    let found = visit
-        .get::<List<Run>>(&list_path(visit, paths::RUNS, state))
-        .await;
+    let found = list::<Run>(visit, paths::RUNS, state).await;
     let fields = vec![
         agent_field(visit),
         Field::words("state", "State", state, &Run::LISTED_STATES),
@@ -86,8 +110,8 @@ pub(super) async fn runs(visit: &Visit) -> Fetched<Page> {
                 ]
             });
             let columns = ["Run", "Agent", "State", "Started", "Waits for", "Fault"];
-            let table = Table::new("Runs by time", &columns, rows)
-                .or("None. Only agents with a journal have runs.");
+            let empty = empty_text(&found, "None. Only agents with a journal have runs.");
+            let table = Table::new("Runs by time", &columns, rows).or(empty);
             section.missing(&found.missing_nodes).with(table).more(
                 RUNS,
                 &filters,
@@ -201,9 +225,7 @@ fn approval_table(approvals: &[Approval]) -> Table {
 
 pub(super) async fn approvals(visit: &Visit) -> Fetched<Page> {
     let filters = visit.fields.pairs(&["agent"]);
-    let found = visit
-        .get::<List<Approval>>(&list_path(visit, paths::APPROVALS, ""))
-        .await;
+    let found = list::<Approval>(visit, paths::APPROVALS, "").await;
     let section = Section::new(
         "approvals",
         "Pending approvals",
@@ -211,7 +233,8 @@ pub(super) async fn approvals(visit: &Visit) -> Fetched<Page> {
     )
     .with(Form::filter(APPROVALS, "Show", vec![agent_field(visit)]))
     .show(found, |section, found| {
-        let table = approval_table(&found.items).or("No call waits for your decision.");
+        let empty = empty_text(&found, "No call waits for your decision.");
+        let table = approval_table(&found.items).or(empty);
         section.missing(&found.missing_nodes).with(table).more(
             APPROVALS,
             &filters,

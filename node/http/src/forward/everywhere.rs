@@ -405,13 +405,19 @@ fn merged(
     found: &[Found],
     paging: Paging,
     positions: AuditCursor,
-    missing_nodes: Vec<String>,
+    mut missing_nodes: Vec<String>,
 ) -> Answer<Response> {
     let limit = page::limit(paging.limit)?;
     Ok(match merge {
         Merge::List(list) => {
             let pages = found.iter().map(Found::parse::<Page<Value>>);
             let pages = pages.collect::<Answer<Vec<_>>>()?;
+            if matches!(list, List::Runs | List::Approvals) {
+                // A node marks its page while an agent moves.
+                missing_nodes.extend(pages.iter().flat_map(|page| page.missing_nodes.clone()));
+                missing_nodes.sort_unstable();
+                missing_nodes.dedup();
+            }
             let tail = paging.tail.filter(|_| paging.cursor.is_none());
             let page = match tail {
                 Some(tail) if list == List::LogLines => merge::last_lines(pages, tail.min(limit)),
@@ -514,6 +520,21 @@ mod tests {
         let response = found.into_response();
         assert_eq!(response.headers()[header::CONTENT_TYPE], PROBLEM_JSON);
         assert!(response.extensions().get::<AnsweredElsewhere>().is_some());
+    }
+
+    #[tokio::test]
+    async fn empty_pages_of_runs_keep_their_cursor_and_their_gap() {
+        let page = r#"{"items":[],"next":"7-msg_0","missing_nodes":["a partition"]}"#;
+        let found = ["node-1", "node-2"].map(|node| Found {
+            node: node.to_owned(),
+            status: StatusCode::OK,
+            body: Bytes::from_static(page.as_bytes()),
+            ahead_us: 0,
+        });
+        let (merge, paging) = (Merge::List(List::Runs), Paging::default());
+        let response = merged(merge, &found, paging, AuditCursor::default(), Vec::new());
+        let body = to_bytes(response.unwrap().into_body(), 1_000).await;
+        assert_eq!(body.unwrap(), page);
     }
 
     #[test]

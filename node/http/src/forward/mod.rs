@@ -42,6 +42,7 @@ pub(super) use forwarding::{CONSOLE, Forwarding, PARTITION, Resend, pass};
 pub(super) use leaders::at_leader;
 pub(super) use merge::agent_key;
 pub(super) use peers::AnsweredElsewhere;
+pub(super) use runs::searched_partitions;
 pub(super) use serve::{ApiService, ForwardedBy, VerifiedKey};
 #[cfg(any(test, fuzzing))]
 pub(super) use wire::is_call;

@@ -8,7 +8,7 @@ use std::{collections::BTreeSet, time::Duration};
 use axum::{
     body::Bytes,
     extract::Request,
-    http::{HeaderName, HeaderValue, StatusCode},
+    http::{HeaderMap, HeaderName, HeaderValue, StatusCode},
     middleware::Next,
     response::{IntoResponse as _, Response},
 };
@@ -43,6 +43,13 @@ const BODY_BYTES_MAX: usize = 2 << 20;
 /// That is 1 Mbit/s for the largest body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(16);
 
+/// The partitions in [`SEARCHED`]; `None` without that header.
+pub(crate) fn searched_partitions(headers: &HeaderMap) -> Option<Vec<PartitionId>> {
+    let numbers = headers.get(SEARCHED)?.to_str().unwrap_or_default();
+    let numbers = numbers.split(' ').filter_map(|number| number.parse().ok());
+    Some(numbers.map(PartitionId).collect())
+}
+
 /// The responses of the nodes that have not found a run.
 #[derive(Default)]
 struct Search {
@@ -56,10 +63,8 @@ struct Search {
 impl Search {
     /// Returns the response if it is from the node that has the run.
     fn add(&mut self, node: &str, response: Response) -> Option<Response> {
-        if let Some(numbers) = response.headers().get(SEARCHED) {
-            let numbers = numbers.to_str().unwrap_or_default().split(' ');
-            self.searched
-                .extend(numbers.filter_map(|number| number.parse().ok().map(PartitionId)));
+        if let Some(partitions) = searched_partitions(response.headers()) {
+            self.searched.extend(partitions);
         } else if matches!(response.status().as_u16(), 401 | 429 | 503) {
             self.add_error(node, response);
         } else {

@@ -77,6 +77,13 @@ impl AgentHost {
         })
     }
 
+    fn request_start_ms(&self) -> u64 {
+        let read_ms = self.start_ms();
+        self.run
+            .as_ref()
+            .map_or(read_ms, |run| run.request_start_ms(read_ms))
+    }
+
     fn request_of(&self, request: Outgoing) -> Result<NewMessage, AgentError> {
         let parsed = self.parse(&request)?;
         if parsed.topic.is_some() {
@@ -86,7 +93,7 @@ impl AgentHost {
             self.authority.authorship(&parsed.receiver),
             request
                 .reply_by
-                .map(|named| reply_by_at(named, self.start_ms())),
+                .map(|named| reply_by_at(named, self.request_start_ms())),
         );
         Ok(NewMessage {
             reply_by,
