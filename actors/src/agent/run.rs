@@ -157,7 +157,8 @@ impl AgentState {
                         .take()
                         .filter(|_| !is_outage && role != Role::Pinned);
                     if let Some((canary, begun)) = self.canary.as_ref().zip(begun)
-                        && job.attempts == 0
+                        && (job.attempts == 0
+                            || self.attempted.as_ref().is_some_and(|run| run.is_woken()))
                         && !is_outage
                         && role != Role::Pinned
                         && !(delivered.result.as_ref()).is_err_and(|fault| fault.kind == CANCELLED)
@@ -281,11 +282,13 @@ impl AgentState {
         self.used(usage.cpu);
     }
 
-    /// A canary makes only first attempts: the current version retries what it has failed on.
+    /// A canary makes only first attempts, and continues them after a wait: the current version retries what it has failed on.
     pub(super) fn role(&self, job: &Job) -> Role {
         if let Some(pinned) = &self.pinned {
             return if pinned.number == self.version.number {
                 Role::Current
+            } else if pinned.number == self.version_of(Role::Canary).number {
+                Role::Canary
             } else {
                 Role::Pinned
             };

@@ -240,45 +240,72 @@ async fn canary_without_a_message_is_not_promoted_and_an_operator_ends_it() {
     }
 }
 
+fn with_journal(deployment: &mut Deployment) {
+    deployment
+        .limits
+        .insert("journal_bytes".to_owned(), 1 << 20);
+}
+
+/// A canary for all messages and ten minutes, whose runs sleep until half of that. Also returns the programs that have woken.
+async fn sleeping_canary(program: u8) -> (Stage, Arc<Mutex<Vec<u8>>>) {
+    let (stage, woken) = (Stage::new().await, Arc::<Mutex<Vec<u8>>>::default());
+    let (due_ms, noted) = (stage.world.now_ms() + 300_000, Arc::clone(&woken));
+    stage.direct(AGENT, move |scene| {
+        let Some(run) = scene.order.run.clone() else {
+            return Move::End(Ok(Reaction::default()));
+        };
+        let (program, noted) = (scene.order.version.program.0[0], Arc::clone(&noted));
+        Move::Await(Box::pin(async move {
+            let sleep = CallRequest {
+                target: "sleep".into(),
+                digest: [0; 32],
+            };
+            let awaited = [run.begin(sleep).unwrap().0];
+            let task = run.open_task(awaited[0]);
+            tokio::select! {
+                biased;
+                () = task.sleep(due_ms) => noted.lock().unwrap().push(program),
+                _ = run.suspend_when_idle(&awaited) => {}
+            }
+            if program == TRAPS {
+                return Err(trap());
+            }
+            Ok(Reaction::default())
+        }))
+    });
+    deploy(&stage, OLD, with_journal).await.unwrap();
+    let canary = deploy(&stage, program, |deployment| {
+        with_journal(deployment);
+        deployment.canary = Some(CanaryShare {
+            percent: 100,
+            duration_ms: 600_000,
+        });
+    });
+    canary.await.unwrap();
+    (stage, woken)
+}
+
+#[tokio::test(start_paused = true)]
+async fn run_that_has_waited_counts_for_its_canary() {
+    let (stage, _) = sleeping_canary(GOOD).await;
+    send(&stage, 1).await;
+    pass(620).await;
+    let record = record(&stage).await;
+    assert_eq!(record.current_version().unwrap().program.0[0], GOOD);
+}
+
+#[tokio::test(start_paused = true)]
+async fn current_version_retries_a_run_whose_canary_traps_after_a_wait() {
+    let (stage, woken) = sleeping_canary(TRAPS).await;
+    send(&stage, 1).await;
+    pass(320).await;
+    assert_eq!(*woken.lock().unwrap(), [TRAPS, OLD]);
+}
+
 #[tokio::test(start_paused = true)]
 async fn waiting_run_keeps_the_version_of_a_canary_that_is_promoted_or_rolled_back() {
-    fn with_journal(deployment: &mut Deployment) {
-        deployment
-            .limits
-            .insert("journal_bytes".to_owned(), 1 << 20);
-    }
     for current in [GOOD, OLD] {
-        let (stage, woken) = (Stage::new().await, Arc::<Mutex<Vec<u8>>>::default());
-        let (due_ms, noted) = (stage.world.now_ms() + 300_000, Arc::clone(&woken));
-        stage.direct(AGENT, move |scene| {
-            let Some(run) = scene.order.run.clone() else {
-                return Move::End(Ok(Reaction::default()));
-            };
-            let (program, noted) = (scene.order.version.program.0[0], Arc::clone(&noted));
-            Move::Await(Box::pin(async move {
-                let sleep = CallRequest {
-                    target: "sleep".into(),
-                    digest: [0; 32],
-                };
-                let awaited = [run.begin(sleep).unwrap().0];
-                let task = run.open_task(awaited[0]);
-                tokio::select! {
-                    biased;
-                    () = task.sleep(due_ms) => noted.lock().unwrap().push(program),
-                    _ = run.suspend_when_idle(&awaited) => {}
-                }
-                Ok(Reaction::default())
-            }))
-        });
-        deploy(&stage, OLD, with_journal).await.unwrap();
-        let canary = deploy(&stage, GOOD, |deployment| {
-            with_journal(deployment);
-            deployment.canary = Some(CanaryShare {
-                percent: 100,
-                duration_ms: 600_000,
-            });
-        });
-        canary.await.unwrap();
+        let (stage, woken) = sleeping_canary(GOOD).await;
         let (gateway, registry) = (&stage.tree.gateway, &stage.tree.registry);
         let state = |id| gateway.find_run(id).unwrap().unwrap().record.state.as_str();
         let order = || stage.order(AGENT, "", Delivery::AtLeastOnce);
