@@ -8,6 +8,7 @@ mod early;
 mod failing_disk;
 mod full_disk;
 mod parts;
+mod saving;
 
 use std::{
     collections::BTreeMap,
@@ -123,6 +124,10 @@ struct Disk {
     database_bytes: u64,
     /// Whether the database has no space for the groups in the log.
     refuses_saves: bool,
+    /// The next save waits for this.
+    held_save: Option<tokio::sync::oneshot::Receiver<()>>,
+    unsaved_bytes_max: u64,
+    recent_rows_max: usize,
 }
 
 impl Disk {
@@ -139,6 +144,10 @@ impl Disk {
             is_full: false,
             database_bytes: 0,
             refuses_saves: false,
+            held_save: None,
+            unsaved_bytes_max: UNSAVED_BYTES_MAX,
+            // Those of two groups, so that some are written without a save.
+            recent_rows_max: 6,
         }
     }
 
@@ -323,6 +332,10 @@ impl Medium for FaultyMedium {
     }
 
     fn save(&self, database: &Database) -> Result<(), StorageError> {
+        let held = self.disk.0.lock().unwrap().held_save.take();
+        if let Some(held) = held {
+            let _released = held.blocking_recv();
+        }
         if self.disk.0.lock().unwrap().refuses_saves {
             return Err(io::Error::from(io::ErrorKind::StorageFull).into());
         }
@@ -335,12 +348,11 @@ impl Medium for FaultyMedium {
     }
 
     fn unsaved_bytes_max(&self) -> u64 {
-        UNSAVED_BYTES_MAX
+        self.disk.0.lock().unwrap().unsaved_bytes_max
     }
 
-    /// Those of two groups, so that some are written without a save.
     fn recent_rows_max(&self) -> usize {
-        6
+        self.disk.0.lock().unwrap().recent_rows_max
     }
 }
 
@@ -367,7 +379,7 @@ fn open(image: Image, plan: Plan, folder: &Path) -> Result<(Store, Handle), Stri
     };
     let path = folder.join("simulated");
     let store = Store::open_on(
-        Box::new(medium),
+        Arc::new(medium),
         folder,
         path,
         Options::default(),

@@ -7,6 +7,7 @@
 //! from the log; a damaged one stays closed.
 
 mod recovery;
+mod saver;
 mod saving;
 mod space;
 
@@ -37,6 +38,7 @@ use super::{
     writer::Storage,
 };
 use recovery::{refusal, unwritable};
+pub(super) use saver::Saver;
 pub(super) use saving::Unsaved;
 pub(super) use space::FreePages;
 
@@ -110,7 +112,8 @@ impl Shared {
 /// The log and the database of this node.
 pub(super) struct Local {
     pub(super) shared: Arc<Shared>,
-    pub(super) medium: Box<dyn Medium>,
+    pub(super) medium: Arc<dyn Medium>,
+    pub(super) saver: Saver,
     pub(super) log: Log,
     /// Groups that are in the log, but not in the database file.
     pub(super) unsaved: Unsaved,
@@ -146,10 +149,7 @@ impl Storage for Local {
     }
 
     fn maintain(&mut self) -> Option<Instant> {
-        if self.unsaved.due().is_some_and(|due| Instant::now() >= due) {
-            self.save();
-        }
-        self.unsaved.due()
+        self.save_if_due()
     }
 }
 

@@ -28,8 +28,7 @@ pub(super) const LOG_FOLDER: &str = "log";
 /// Bytes of groups that may be only in the log before they are saved in the database: about the size of its cache, and a
 /// fraction of a second to apply them again after a crash.
 const UNSAVED_BYTES_MAX: u64 = 32 << 20;
-/// Rows that wait in memory for the database. Writing them delays the next group by a few milliseconds, and a reader of a
-/// range may have to copy the keys of all of them.
+/// Rows that wait in memory for the database. A reader of a range may have to copy the keys of all of them.
 const RECENT_ROWS_MAX: usize = 4_096;
 /// The suffix of the file with its checksums.
 const SUMS_SUFFIX: &str = ".sums";
@@ -44,7 +43,7 @@ pub(super) enum Verify {
 }
 
 /// Where a store is: its database, which is opened again after a failure, and its log. Tests use a failing disk.
-pub(super) trait Medium: Send + 'static {
+pub(super) trait Medium: Send + Sync + 'static {
     /// Opens the existing database.
     fn open(&self, verify: Verify) -> Result<Database, DatabaseError>;
 

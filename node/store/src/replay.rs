@@ -8,6 +8,7 @@ use std::{
     collections::BTreeMap,
     panic::{AssertUnwindSafe, catch_unwind},
     path::Path,
+    sync::Arc,
 };
 
 use redb::{Database, DatabaseError};
@@ -73,12 +74,16 @@ pub(super) fn open_offline(
     let complete = complete(path, found, &id, &log)?;
     if complete.unsaved > 0 {
         // A verification of the database ignores what is only in memory.
-        let written = complete.open.write_recent();
+        let written = complete
+            .open
+            .tables
+            .write_unflushed(&complete.open.database);
         written
             .and_then(|()| medium.save(&complete.open.database))
             .map_err(|error| explain(path, error.into()))?;
     }
-    Ok((complete.open.database, complete.counters))
+    let database = Arc::into_inner(complete.open.database).expect("only a saver shares it");
+    Ok((database, complete.counters))
 }
 
 fn existing_log(path: &Path, medium: &dyn Medium) -> Result<Log, OpenStoreError> {

@@ -19,7 +19,7 @@ use tokio::runtime;
 use super::{
     file::{self, OpenStoreError},
     handle::{Source, StoredLedger},
-    local::{Access, FreePages, Local, Shared, Unsaved},
+    local::{Access, FreePages, Local, Saver, Shared, Unsaved},
     log::Log,
     medium::{FileMedium, Medium},
     opening::Watch,
@@ -112,14 +112,14 @@ impl Store {
         options: Options,
         clock: Arc<dyn Clock>,
     ) -> Result<Self, OpenStoreError> {
-        let store = Self::open_on(Box::new(medium), folder, path, options, clock)?;
+        let store = Self::open_on(Arc::new(medium), folder, path, options, clock)?;
         remove_drafts(folder);
         Ok(store)
     }
 
     /// Opens a store on `medium`.
     pub(super) fn open_on(
-        medium: Box<dyn Medium>,
+        medium: Arc<dyn Medium>,
         folder: &Path,
         path: PathBuf,
         options: Options,
@@ -142,6 +142,7 @@ impl Store {
         });
         let storage = Local {
             shared: Arc::clone(&shared),
+            saver: Saver::start(Arc::clone(&medium)).map_err(OpenStoreError::Thread)?,
             medium,
             log: log.clone(),
             unsaved: Unsaved::opened(complete.unsaved),

@@ -87,10 +87,17 @@ impl Local {
 
     /// Reopens the database after any failure of it.
     pub(super) fn recover(&mut self, error: &StorageError) -> LedgerError {
-        match unreadable(error) {
+        // A write that has just failed is the cause of this error. The rows of a successful one are read again.
+        let cause = self.saver.wait().and_then(Result::err);
+        let error = cause.as_ref().unwrap_or(error);
+        let failure = match unreadable(error) {
             Some(reason) => self.recover_from_read(reason),
             None => self.fail(&describe(error)),
+        };
+        if cause.is_some() {
+            self.postpone_save();
         }
+        failure
     }
 
     /// Records a failed write to the database and reopens it, so that reads still work.
@@ -100,6 +107,7 @@ impl Local {
             tracing::error!(file = %self.path.display(), error = %reason, "cannot write to the store");
         }
         // redb locks the file, so the failed database must be dropped before the next is opened.
+        drop(self.saver.wait());
         self.shared.set_access(Access::Failed(reason.clone()));
         if let Err(error) = self.reopen() {
             tracing::error!(file = %self.path.display(), error = %error, "cannot reopen the store");
@@ -109,7 +117,7 @@ impl Local {
     }
 
     /// Reopens the database after a failed read, without a pause, because writes work.
-    pub(super) fn recover_from_read(&mut self, reason: String) -> LedgerError {
+    fn recover_from_read(&mut self, reason: String) -> LedgerError {
         let reason: Arc<str> = reason.into();
         if self.damage.as_ref() != Some(&reason) {
             tracing::error!(file = %self.path.display(), error = %reason, "cannot read a part of the store");

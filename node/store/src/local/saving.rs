@@ -3,30 +3,38 @@
 //! One save covers many groups, so it can afford the second flush and the larger commit after which redb opens a database
 //! without reading all of it. An idle store has nothing to save. A failed save loses nothing: the groups stay in the log,
 //! which accepts more up to a limit.
+//!
+//! Scattered rows take hundreds of milliseconds to save, so the `saver` writes a copy of them while further groups are committed.
 
-use std::{
-    mem,
-    panic::{AssertUnwindSafe, catch_unwind},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
-use redb::{Database, StorageError};
+use redb::{ReadableDatabase as _, StorageError};
 use tokio::time::Instant;
 
-use super::Local;
+use super::{
+    Local,
+    saver::{Batch, SavedGroups, without_panic},
+};
 use crate::{
+    file::storage,
     log::{GroupId, Record},
-    medium::Medium,
-    recent::{OpenDatabase, Tables},
+    recent::Tables,
 };
 
-/// Groups are saved at the latest so long after the first of them. Later saves would write less in total, but a start after
-/// a crash would take longer.
+/// A save begins so long after the first unsaved group, or after the save before. Later saves would write less in total, but a
+/// start after a crash would take longer.
 const SAVE_AFTER: Duration = Duration::from_secs(2);
 /// The longest pause after repeated failures. Each attempt reopens the database.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// Size of unsaved groups above which the store refuses writes: eight times what is saved at once.
 const LOG_BYTES_MAX: u64 = 256 << 20;
+/// The writer waits for a save of less than this, which takes little more than its flushes.
+const BACKGROUND_BYTES_MIN: u64 = 64 << 10;
+/// It also waits when the unsaved bytes, or the recent rows, reach this multiple of what begins a write.
+const BYTES_FACTOR_MAX: u64 = 2;
+const ROWS_FACTOR_MAX: usize = 8;
+/// How often an idle writer looks for the result of a write. After a failed one, reads fail until then.
+const POLL_EVERY: Duration = Duration::from_millis(5);
 
 /// The groups that are only in the log, and in memory.
 #[derive(Debug, Default)]
@@ -39,7 +47,7 @@ pub(crate) struct Unsaved {
 }
 
 impl Unsaved {
-    /// Groups that were applied when the store was opened.
+    /// Groups that were applied when the store was opened, or during a save.
     pub(crate) fn opened(bytes: u64) -> Self {
         let mut unsaved = Self::default();
         unsaved.reopened(bytes);
@@ -65,11 +73,6 @@ impl Unsaved {
         self.bytes
     }
 
-    /// When to save the groups.
-    pub(super) const fn due(&self) -> Option<Instant> {
-        self.due
-    }
-
     /// Whether the last attempt to save them failed.
     pub(super) const fn has_failed(&self) -> bool {
         self.pause.is_some()
@@ -84,60 +87,120 @@ impl Unsaved {
 impl Local {
     /// Saves the groups if they are large, and otherwise writes their rows to the database if these are many.
     pub(super) fn save_many(&mut self) {
-        if self.unsaved.has_failed() {
+        let (bytes_max, rows_max) = (
+            self.medium.unsaved_bytes_max(),
+            self.medium.recent_rows_max(),
+        );
+        if self.saver.is_busy() {
+            let is_behind = self.unsaved.bytes >= BYTES_FACTOR_MAX * bytes_max
+                || self.recent_rows() >= ROWS_FACTOR_MAX * rows_max;
+            let result = if is_behind {
+                self.saver.wait()
+            } else {
+                self.saver.poll()
+            };
+            self.end_write(result);
+        }
+        if self.unsaved.has_failed() || self.saver.is_busy() {
             return;
         }
-        let recent: Result<_, StorageError> =
-            self.shared.with_open(|open| Ok(open.tables.recent_count()));
-        if self.unsaved.bytes >= self.medium.unsaved_bytes_max() {
-            self.save();
-        } else if recent.is_ok_and(|recent| recent >= self.medium.recent_rows_max()) {
-            self.write_recent(|_medium, _database| Ok(()));
+        if self.unsaved.bytes >= bytes_max {
+            self.begin_save();
+        } else if self.recent_rows() >= rows_max {
+            self.begin_write(None);
         }
     }
 
-    /// Saves all groups, if there are any.
-    pub(super) fn save(&mut self) {
-        if self.unsaved.due.is_none()
-            || !self.write_recent(|medium, database| medium.save(database))
-        {
-            return;
+    /// Begins a save if it is time. Returns when to call this again.
+    pub(super) fn save_if_due(&mut self) -> Option<Instant> {
+        let result = self.saver.poll();
+        self.end_write(result);
+        if !self.saver.is_busy() && self.unsaved.due.is_some_and(|due| Instant::now() >= due) {
+            self.begin_save();
         }
-        self.log.release(GroupId::LEDGER, self.counters.groups);
+        if self.saver.is_busy() {
+            return Some(Instant::now() + POLL_EVERY);
+        }
+        self.unsaved.due
+    }
+
+    /// Saves all groups, if there are any, and waits for that.
+    pub(super) fn save(&mut self) {
+        self.await_write();
+        if self.unsaved.due.is_some() {
+            self.begin_save();
+            self.await_write();
+        }
+    }
+
+    fn recent_rows(&self) -> usize {
+        let count: Result<_, StorageError> =
+            self.shared.with_open(|open| Ok(open.tables.recent_count()));
+        count.unwrap_or(0)
+    }
+
+    fn begin_save(&mut self) {
+        self.begin_write(Some(SavedGroups {
+            last: self.counters.groups,
+            bytes: self.unsaved.bytes,
+        }));
+    }
+
+    fn begin_write(&mut self, groups: Option<SavedGroups>) {
+        let database: Result<_, StorageError> =
+            self.shared.with_open(|open| Ok(Arc::clone(&open.database)));
+        let (Ok(database), Some(tables)) =
+            (database, self.shared.change_tables(Tables::for_saving))
+        else {
+            // The next operation reopens the database.
+            return self.postpone_save();
+        };
+        self.saver.begin(Batch { tables, groups }, database);
+        // A write that is likely to fail would also fail the groups beside it.
+        if self.unsaved.bytes < BACKGROUND_BYTES_MIN
+            || self.unsaved.has_failed()
+            || self.is_from_reserve
+        {
+            self.await_write();
+        }
+    }
+
+    fn await_write(&mut self) {
+        let result = self.saver.wait();
+        self.end_write(result);
+    }
+
+    /// Takes the result of a write, if there is one. After a failure the next save is postponed.
+    fn end_write(&mut self, result: Option<Result<Batch, StorageError>>) {
+        let Some(result) = result else { return };
+        let rebased = without_panic(|| {
+            let batch = result?;
+            let txn = self
+                .shared
+                .with_open(|open| open.database.begin_read().map_err(storage))?;
+            self.shared
+                .change_tables(|tables| tables.rebase(&txn, Some(&batch.tables)))
+                .transpose()?;
+            Ok(batch.groups)
+        });
+        match rebased {
+            Ok(Some(groups)) => self.note_saved(groups),
+            Ok(None) => {}
+            Err(error) => {
+                drop(self.recover(&error));
+                self.postpone_save();
+            }
+        }
+    }
+
+    fn note_saved(&mut self, groups: SavedGroups) {
+        self.log.release(GroupId::LEDGER, groups.last);
         let had_failed = self.unsaved.has_failed();
-        self.unsaved = Unsaved::default();
+        self.unsaved = Unsaved::opened(self.unsaved.bytes.saturating_sub(groups.bytes));
         if had_failed {
             tracing::info!("the database of the store can be written again");
             self.clear_trouble();
         }
-    }
-
-    /// Writes the recent rows to the database and calls `then`. Returns whether both succeeded; if not, the next save is
-    /// postponed. Readers do not wait meanwhile.
-    fn write_recent(
-        &mut self,
-        then: impl FnOnce(&dyn Medium, &Database) -> Result<(), StorageError>,
-    ) -> bool {
-        // Otherwise the next operation reopens the database.
-        if self.is_open() {
-            let write = |open: &OpenDatabase| {
-                open.write_recent()?;
-                then(self.medium.as_ref(), &open.database)?;
-                Tables::open(&open.database)
-            };
-            match catch_unwind(AssertUnwindSafe(|| self.shared.with_open(write))) {
-                Ok(Ok(mut current)) => {
-                    // The earlier tables are dropped without the lock.
-                    self.shared
-                        .change_tables(|tables| mem::swap(tables, &mut current));
-                    return true;
-                }
-                Ok(Err(error)) => drop(self.recover(&error)),
-                Err(_) => drop(self.fail("internal error")),
-            }
-        }
-        self.postpone_save();
-        false
     }
 
     /// Saves all groups before the database is closed, and records this in the log. So an older copy of the database is
@@ -158,7 +221,7 @@ impl Local {
     }
 
     /// Continues after a failed save: the log still accepts groups.
-    fn postpone_save(&mut self) {
+    pub(super) fn postpone_save(&mut self) {
         if self.is_open() {
             self.pause = None;
         }

@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeSet, HashMap},
-    sync::{Mutex, PoisonError},
+    sync::{Arc, Mutex, PoisonError},
 };
 
 use redb::{
@@ -129,6 +129,17 @@ impl Tables {
         self.all().iter().try_for_each(|table| table.write(txn))
     }
 
+    /// The same in a transaction of its own, without a flush.
+    pub(crate) fn write_unflushed(&self, database: &Database) -> Result<(), StorageError> {
+        if self.recent_count() == 0 {
+            return Ok(());
+        }
+        let mut txn = database.begin_write().map_err(storage)?;
+        txn.set_durability(Durability::None).map_err(storage)?;
+        self.write(&txn)?;
+        txn.commit().map_err(storage)
+    }
+
     /// Adds the rows behind `after` of the table at `position` to `changes`, until these have `bytes_max`. Returns `None`
     /// without such a table, and otherwise the last key if more rows may follow.
     pub(crate) fn record_rows(
@@ -223,25 +234,16 @@ impl Tables {
 pub(crate) struct OpenDatabase {
     /// Dropped before the database, which they read.
     pub(crate) tables: Tables,
-    pub(crate) database: Database,
+    pub(crate) database: Arc<Database>,
 }
 
 impl OpenDatabase {
     /// Opens the tables of a database.
     pub(crate) fn open(database: Database) -> Result<Self, StorageError> {
         let tables = Tables::open(&database)?;
-        Ok(Self { tables, database })
-    }
-
-    /// Writes the recent rows to the database, without a flush. The tables stay valid for readers, but MUST be
-    /// [opened](Tables::open) again before the next group.
-    pub(crate) fn write_recent(&self) -> Result<(), StorageError> {
-        if self.tables.recent_count() == 0 {
-            return Ok(());
-        }
-        let mut txn = self.database.begin_write().map_err(storage)?;
-        txn.set_durability(Durability::None).map_err(storage)?;
-        self.tables.write(&txn)?;
-        txn.commit().map_err(storage)
+        Ok(Self {
+            tables,
+            database: Arc::new(database),
+        })
     }
 }

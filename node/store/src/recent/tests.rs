@@ -82,7 +82,7 @@ fn perform(operation: Operation, table: &mut LoggedTable<'_, Vec<u8>>, model: &m
 }
 
 fn write_recent(open: &mut OpenDatabase) {
-    open.write_recent().unwrap();
+    open.tables.write_unflushed(&open.database).unwrap();
     open.tables = Tables::open(&open.database).unwrap();
 }
 
