@@ -481,8 +481,14 @@ impl AgentState {
     }
 
     pub(super) fn after_run(&mut self) {
-        (self.pinned, self.attempted) = (None, None);
+        let was_run = self.attempted.take().is_some();
+        self.pinned = None;
         self.arguments.port.idle.note_use();
         self.share_instance();
+        // No other message can use the instance of a run, and another entity can use its permit.
+        let port = &self.arguments.port;
+        if was_run && port.entity.is_some() && port.mailbox.queued() == 0 {
+            self.end_instances();
+        }
     }
 }

@@ -347,9 +347,10 @@ impl Run {
         }
         let mut writes = mem::take(&mut state.due);
         let has_new_record = state.stored_record.as_ref() != Some(&state.record);
+        // A woken run stays due until its next result is stored, so its record waits for that commit.
         let is_due = !writes.is_empty()
             || state.core.needs_commit()
-            || (has_new_record && state.core.has_calls());
+            || (has_new_record && state.core.has_calls() && !self.is_woken());
         self.parts.take_writes(is_due, &mut writes);
         if !is_due && writes.is_empty() {
             return Ok(());
