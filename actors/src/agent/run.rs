@@ -157,8 +157,7 @@ impl AgentState {
                         .take()
                         .filter(|_| !is_outage && role != Role::Pinned);
                     if let Some((canary, begun)) = self.canary.as_ref().zip(begun)
-                        && (job.attempts == 0
-                            || self.attempted.as_ref().is_some_and(|run| run.is_woken()))
+                        && self.is_first_ending(&job)
                         && !is_outage
                         && role != Role::Pinned
                         && !(delivered.result.as_ref()).is_err_and(|fault| fault.kind == CANCELLED)
@@ -243,6 +242,12 @@ impl AgentState {
             entity.release_subscriptions();
         }
         ended
+    }
+
+    /// Whether no attempt before the last one has failed. Under a protocol, a wait counts as an attempt.
+    fn is_first_ending(&self, job: &Job) -> bool {
+        let is_woken = self.attempted.as_ref().is_some_and(|run| run.is_woken());
+        job.attempts <= u32::from(is_woken && self.core.is_watched(&job.envelope))
     }
 
     /// Whether this is the message of a timer that was cancelled after it had fired, or deleted with its entity.

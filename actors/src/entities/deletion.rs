@@ -206,7 +206,7 @@ impl Gateway {
             };
             let port = shard.new_entity(&entity.id)?;
             let details = RunDetails {
-                steps: steps_of(port.own_keys(), record.id, record.trace)?,
+                steps: steps_of(port.own_keys(), record.id, record.trace).unwrap_or_default(),
                 ..RunDetails::default()
             };
             // Its message becomes a dead letter.
