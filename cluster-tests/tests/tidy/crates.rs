@@ -528,7 +528,7 @@ fn cores_use_neither_async_nor_clocks() {
                 "tokio::spawn",
             ] {
                 assert!(
-                    !line.contains(word),
+                    !line.replace(".awaited", "").contains(word),
                     "{}:{number} uses {word}, which is forbidden in a core",
                     path.display()
                 );
