@@ -62,9 +62,7 @@ pub(super) trait Medium: Send + Sync + 'static {
     fn database_bytes(&self) -> u64;
 
     /// Makes all transactions durable in the database file.
-    fn save(&self, database: &Database) -> Result<(), StorageError> {
-        file::save(database)
-    }
+    fn save(&self, database: &Database) -> Result<(), StorageError>;
 
     /// The groups in the log are saved in the database when they have this size.
     fn unsaved_bytes_max(&self) -> u64 {
@@ -228,6 +226,10 @@ impl Medium for FileMedium {
 
     fn is_full(&self, unsaved: u64) -> bool {
         self.free_space.is_short(unsaved)
+    }
+
+    fn save(&self, database: &Database) -> Result<(), StorageError> {
+        file::save(database).inspect(|()| self.free_space.note_save())
     }
 
     fn database_bytes(&self) -> u64 {

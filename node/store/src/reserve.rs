@@ -34,6 +34,11 @@ impl FreeSpace {
         }
     }
 
+    /// Makes the next group look at the disk: under steady load the unsaved bytes neither grow nor return to zero.
+    pub(super) fn note_save(&self) {
+        self.looked_at.store(u64::MAX, Ordering::Relaxed);
+    }
+
     /// Whether only the reserve would be free after `unsaved` bytes of groups are saved. A row needs up to twice its size
     /// in the database.
     pub(super) fn is_short(&self, unsaved: u64) -> bool {
@@ -65,6 +70,16 @@ mod tests {
         assert!(!space.is_short(1 << 20));
         assert!(space.is_short(2 << 20));
         assert!(!space.is_short(1), "the groups were saved");
+    }
+
+    #[test]
+    fn free_space_is_looked_up_after_a_save_that_leaves_groups() {
+        let mut space = FreeSpace::new(PathBuf::new());
+        space.has_less = |_, _| false;
+        assert!(!space.is_short(0));
+        space.has_less = |_, _| true;
+        space.note_save();
+        assert!(space.is_short(100));
     }
 
     #[test]

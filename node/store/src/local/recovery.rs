@@ -88,7 +88,11 @@ impl Local {
     /// Reopens the database after any failure of it.
     pub(super) fn recover(&mut self, error: &StorageError) -> LedgerError {
         // A write that has just failed is the cause of this error. The rows of a successful one are read again.
-        let cause = self.saver.wait().and_then(Result::err);
+        let cause = self
+            .saver
+            .wait()
+            .and_then(Result::err)
+            .filter(|cause| !matches!(cause, StorageError::PreviousIo));
         let error = cause.as_ref().unwrap_or(error);
         let failure = match unreadable(error) {
             Some(reason) => self.recover_from_read(reason),
