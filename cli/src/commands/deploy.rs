@@ -35,7 +35,7 @@ use crate::{
     exit::Exit,
     explain,
     node::demo_names,
-    render::{Format, Terminal, document, progress::Progress, shapes, table},
+    render::{Format, Terminal, details, document, progress::Progress, shapes, table},
     values,
 };
 
@@ -522,7 +522,9 @@ fn readable(field: &str, value: Option<&str>) -> String {
     let value = value.unwrap_or("-");
     match value.parse::<u64>() {
         Ok(count) if field.ends_with("_bytes") => values::bytes(count),
-        Ok(ms) if field.ends_with("_after_ms") => values::micros(ms.saturating_mul(1_000)),
+        Ok(ms) if details::is_in_milliseconds(field.trim_start_matches("limits.")) => {
+            values::micros(ms.saturating_mul(1_000))
+        }
         _ => value.to_owned(),
     }
 }

@@ -193,3 +193,10 @@ fn plan_lists_the_changes() {
     deployed.agent.tenant = "acme".into();
     assert!(human(&[deployed]).starts_with("acme/ping  "));
 }
+
+#[test]
+fn changed_time_limits_have_units() {
+    assert_eq!(readable("limits.wait", Some("900000")), "15m 0s");
+    assert_eq!(readable("limits.run_time", Some("86400000")), "1d 0h");
+    assert_eq!(readable("limits.run_calls", Some("900")), "900");
+}

@@ -134,10 +134,7 @@ fn scalar(name: &str, value: &Value, wide: bool, now: Timestamp) -> String {
             "none; it ends once it has handled a message".to_owned()
         }
         (_, Some(us)) if name.ends_with("_us") => values::micros(us),
-        // `cpu`, `wall` and `wait` are limits of programs.
-        (_, Some(ms)) if name.ends_with("_ms") || matches!(name, "cpu" | "wall" | "wait") => {
-            values::micros(ms.saturating_mul(1_000))
-        }
+        (_, Some(ms)) if is_in_milliseconds(name) => values::micros(ms.saturating_mul(1_000)),
         (Value::String(pause), _) if name == "paused_for" && pause == "retry" => {
             "the next attempt of a message that has made calls".to_owned()
         }
@@ -150,6 +147,11 @@ fn scalar(name: &str, value: &Value, wide: bool, now: Timestamp) -> String {
     } else {
         shown
     }
+}
+
+/// Whether a field or a limit of programs is a number of milliseconds.
+pub(crate) fn is_in_milliseconds(name: &str) -> bool {
+    name.ends_with("_ms") || matches!(name, "cpu" | "wall" | "wait" | "run_time")
 }
 
 fn is_time(name: &str) -> bool {

@@ -325,7 +325,7 @@ fn limits(agent: &Agent, word: &str) -> Section {
     });
     let rows = limits.into_iter().map(|(name, &value)| {
         let text = match name.as_str() {
-            "cpu" | "wall" | "wait" => format::micros(value.saturating_mul(1_000)),
+            "cpu" | "wall" | "wait" | "run_time" => format::micros(value.saturating_mul(1_000)),
             _ if name.contains("bytes") => format::bytes(value),
             _ => format::count(value),
         };
