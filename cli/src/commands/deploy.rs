@@ -522,6 +522,9 @@ fn readable(field: &str, value: Option<&str>) -> String {
     let value = value.unwrap_or("-");
     match value.parse::<u64>() {
         Ok(count) if field.ends_with("_bytes") => values::bytes(count),
+        Ok(amount) if details::is_unlimited(field.trim_start_matches("limits."), amount) => {
+            details::NO_LIMIT.to_owned()
+        }
         Ok(ms) if details::is_in_milliseconds(field.trim_start_matches("limits.")) => {
             values::micros(ms.saturating_mul(1_000))
         }

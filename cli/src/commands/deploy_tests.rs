@@ -199,4 +199,8 @@ fn changed_time_limits_have_units() {
     assert_eq!(readable("limits.wait", Some("900000")), "15m 0s");
     assert_eq!(readable("limits.run_time", Some("86400000")), "1d 0h");
     assert_eq!(readable("limits.run_calls", Some("900")), "900");
+    assert_eq!(
+        readable("limits.run_calls", Some("1099511627776")),
+        "no limit"
+    );
 }

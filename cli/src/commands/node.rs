@@ -12,7 +12,7 @@ use crate::{
     client::{Client, Request},
     error::CliError,
     exit::Exit,
-    render::{Format, shapes, table::plain},
+    render::{Format, details, shapes, table::plain},
     values,
 };
 
@@ -176,7 +176,13 @@ fn readable(limit: &LimitInfo) -> Result<Value, CliError> {
     let mut row = crate::render::document::value(limit)?;
     for field in ["default", "max"] {
         if let Some(value) = row.get_mut(field) {
-            let shown = value.as_u64().map(|amount| amount_of(&limit.unit, amount));
+            let shown = value.as_u64().map(|amount| {
+                if details::is_unlimited(&limit.name, amount) {
+                    details::NO_LIMIT.to_owned()
+                } else {
+                    amount_of(&limit.unit, amount)
+                }
+            });
             *value = shown.unwrap_or_else(|| plain(value)).into();
         }
     }

@@ -11,6 +11,9 @@ use crate::{
     values,
 };
 
+/// Shown for a budget of runs that is not set.
+pub(crate) const NO_LIMIT: &str = "no limit";
+
 /// Renders every field that has a value: first those of `first` in that order, then the others by name.
 #[must_use]
 pub fn render(first: &[Column], value: &Value, wide: bool, now: Timestamp) -> String {
@@ -130,6 +133,7 @@ fn label(name: &str) -> String {
 fn scalar(name: &str, value: &Value, wide: bool, now: Timestamp) -> String {
     let shown = match (value, value.as_u64()) {
         (_, Some(count)) if name.ends_with("_bytes") => values::bytes(count),
+        (_, Some(amount)) if is_unlimited(name, amount) => NO_LIMIT.to_owned(),
         (_, Some(0)) if name == "left_ms" => {
             "none; it ends once it has handled a message".to_owned()
         }
@@ -152,6 +156,11 @@ fn scalar(name: &str, value: &Value, wide: bool, now: Timestamp) -> String {
 /// Whether a field or a limit of programs is a number of milliseconds.
 pub(crate) fn is_in_milliseconds(name: &str) -> bool {
     name.ends_with("_ms") || matches!(name, "cpu" | "wall" | "wait" | "run_time")
+}
+
+/// Whether a limit of programs is a budget of runs that is not set, which the API reports as its maximum.
+pub(crate) fn is_unlimited(name: &str, amount: u64) -> bool {
+    matches!(name, "run_calls" | "run_tokens") && amount == (1 << 40)
 }
 
 fn is_time(name: &str) -> bool {
@@ -240,6 +249,19 @@ mod tests {
         }
         assert!(!drawn.contains("services"), "empty lists are omitted");
         assert!(drawn.contains("  version 2 · current · deployed 2m\n"));
+    }
+
+    #[test]
+    fn unset_budgets_are_shown_as_no_limit() {
+        for (name, amount, expected) in [
+            ("run_calls", 1_u64 << 40, "no limit"),
+            ("run_tokens", 1 << 40, "no limit"),
+            ("run_calls", 900, "900"),
+            ("handled", 1 << 40, "1099511627776"),
+        ] {
+            let shown = scalar(name, &json!(amount), false, Timestamp::UNIX_EPOCH);
+            assert_eq!(shown, expected);
+        }
     }
 
     #[test]

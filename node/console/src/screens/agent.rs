@@ -292,6 +292,16 @@ fn canary_text(canary: &Canary) -> String {
     Vec::from_iter(parts.into_iter().flatten()).join("; ")
 }
 
+fn limit_text(name: &str, value: u64) -> String {
+    match name {
+        "cpu" | "wall" | "wait" | "run_time" => format::micros(value.saturating_mul(1_000)),
+        // The API reports a budget that is not set as its maximum.
+        "run_calls" | "run_tokens" if value == (1 << 40) => "no limit".to_owned(),
+        _ if name.contains("bytes") => format::bytes(value),
+        _ => format::count(value),
+    }
+}
+
 fn limits(agent: &Agent, word: &str) -> Section {
     let mailbox = format!(
         "{} of {}",
@@ -324,11 +334,7 @@ fn limits(agent: &Agent, word: &str) -> Section {
         )
     });
     let rows = limits.into_iter().map(|(name, &value)| {
-        let text = match name.as_str() {
-            "cpu" | "wall" | "wait" | "run_time" => format::micros(value.saturating_mul(1_000)),
-            _ if name.contains("bytes") => format::bytes(value),
-            _ => format::count(value),
-        };
+        let text = limit_text(name, value);
         vec![
             Cell::code(name),
             Cell::figure(text),
@@ -403,4 +409,16 @@ fn versions(agent: &Agent, address: &str) -> Section {
         format!("caxton agent show {}", quoted(address)),
     )
     .with(table)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::limit_text;
+
+    #[test]
+    fn unset_budgets_are_shown_as_no_limit() {
+        assert_eq!(limit_text("run_calls", 1 << 40), "no limit");
+        assert_eq!(limit_text("run_tokens", 1 << 40), "no limit");
+        assert_eq!(limit_text("run_tokens", 9_000), "9,000");
+    }
 }
