@@ -18,6 +18,21 @@ use crate::context::{DEFAULT_TENANT, Target};
 
 /// A server that answers each request with `body`, in chunks; it supports only `protocols`.
 fn serve(protocols: &[&[u8]], content_type: &str, body: &[&str]) -> (SocketAddr, String) {
+    serve_in_turn(protocols, vec![response(content_type, body)])
+}
+
+fn response(content_type: &str, body: &[&str]) -> String {
+    let chunks: String = body
+        .iter()
+        .map(|part| format!("{:x}\r\n{part}\r\n", part.len()))
+        .collect();
+    format!(
+        "HTTP/1.1 200 OK\r\ncontent-type: {content_type}\r\ntransfer-encoding: chunked\r\n\r\n{chunks}0\r\n\r\n"
+    )
+}
+
+/// A server that answers each request with the next of `answers`, in a cycle.
+fn serve_in_turn(protocols: &[&[u8]], answers: Vec<String>) -> (SocketAddr, String) {
     let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let key = PrivatePkcs8KeyDer::from(made.signing_key.serialize_der());
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
@@ -31,20 +46,15 @@ fn serve(protocols: &[&[u8]], content_type: &str, body: &[&str]) -> (SocketAddr,
     let config = Arc::new(config);
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
-    let chunks: String = body
-        .iter()
-        .map(|part| format!("{:x}\r\n{part}\r\n", part.len()))
-        .collect();
-    let answer = format!(
-        "HTTP/1.1 200 OK\r\ncontent-type: {content_type}\r\ntransfer-encoding: chunked\r\n\r\n{chunks}0\r\n\r\n"
-    );
     thread::spawn(move || {
+        let mut answers = answers.into_iter().cycle();
         for socket in listener.incoming() {
             let connection = ServerConnection::new(Arc::clone(&config)).unwrap();
             let mut stream = BufReader::new(StreamOwned::new(connection, socket.unwrap()));
             let mut line = String::new();
             while stream.read_line(&mut line).is_ok_and(|read| read > 0) {
                 if line == "\r\n" {
+                    let answer = answers.next().unwrap();
                     let _gone = stream.get_mut().write_all(answer.as_bytes());
                 }
                 line.clear();
@@ -125,4 +135,22 @@ async fn first_address_that_answers_is_used() {
     for address in [closed_at, foreign, silent_at, live] {
         assert!(why.contains(&address.to_string()), "{why}");
     }
+}
+
+#[tokio::test]
+async fn list_continues_after_empty_pages() {
+    let pages = [
+        r#"{"items":[],"next":"a"}"#,
+        r#"{"items":[1],"next":"b"}"#,
+        r#"{"items":[],"next":"c"}"#,
+        r#"{"items":[2]}"#,
+    ];
+    let answers = pages.map(|page| response("application/json", &[page]));
+    let (address, ca_pem) = serve_in_turn(&[b"http/1.1"], Vec::from(answers));
+    let client = client(format!("https://{address}"), ca_pem);
+    let items: Vec<u64> = client
+        .list_limited(Request::get("/runs"), 10)
+        .await
+        .unwrap();
+    assert_eq!(items, [1, 2]);
 }
