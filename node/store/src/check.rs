@@ -9,6 +9,7 @@ use std::{
 };
 
 use caxton_actors::{
+    conversation::RESERVED,
     envelope::Envelope,
     ports::{DeadLetter, Digest},
 };
@@ -45,7 +46,7 @@ pub struct Report {
     pub pending: u64,
     /// Message ids that are remembered.
     pub messages: u64,
-    /// Keys of all agents.
+    /// Keys of all agents and entities, without those of the runtime.
     pub keys: u64,
     /// Agents.
     pub agents: u64,
@@ -226,10 +227,10 @@ fn check_keys(txn: &ReadTransaction, report: &mut Report) -> Result<(), StorageE
     let mut counted = std::collections::BTreeMap::<Vec<u8>, UsageRow>::new();
     for row in txn.open_table(KV).map_err(storage)?.iter()? {
         let (key, row) = row?;
-        report.keys += 1;
+        let (agent, name) = key.value().split_at_checked(16).unwrap_or_default();
+        report.keys += u64::from(name.first().copied().map(char::from) != Some(RESERVED));
         match raw("kv", row.value()) {
             Ok(value) => {
-                let (agent, name) = key.value().split_at_checked(16).unwrap_or_default();
                 let usage = counted.entry(agent.to_vec()).or_default();
                 usage.add_key(name, value.len());
             }
@@ -306,11 +307,30 @@ fn check_programs(folder: &Path, report: &mut Report) -> std::io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use caxton_actors::own_keys::INDEXED;
+    use caxton_actors::own_keys::{INDEXED, RUNS};
     use redb::{Builder, backends::InMemoryBackend};
 
     use super::*;
     use crate::tables::kv_key;
+
+    #[test]
+    fn keys_of_the_runtime_are_not_counted() {
+        let database = Builder::new()
+            .create_with_backend(InMemoryBackend::new())
+            .unwrap();
+        let txn = database.begin_write().unwrap();
+        for name in ["history", INDEXED, RUNS] {
+            txn.open_table(KV)
+                .unwrap()
+                .insert(kv_key(&[1; 16], name).as_slice(), [1_u8].as_slice())
+                .unwrap();
+        }
+        txn.open_table(USAGE).unwrap();
+        txn.commit().unwrap();
+        let mut report = Report::default();
+        check_keys(&database.begin_read().unwrap(), &mut report).unwrap();
+        assert_eq!(report.keys, 1);
+    }
 
     #[test]
     fn missing_and_surplus_rows_of_the_index_are_found() {
