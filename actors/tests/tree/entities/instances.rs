@@ -242,3 +242,22 @@ async fn entities_count_towards_the_memory_of_their_agent_and_the_storage_quota(
     site.set(Desired::Stopped).await;
     assert_eq!(memory(), 0);
 }
+
+#[tokio::test]
+async fn entity_has_no_instance_after_its_run() {
+    let site = Site::new(LASTING).await;
+    let mut deployment = Stage::deployment(CHAT, 1, &[]);
+    deployment.entities = Some(LASTING);
+    deployment.limits.insert("journal_bytes".into(), 32 << 20);
+    site.tree.registry.deploy(deployment, false).await.unwrap();
+    let memory = || site.port().status.memory_bytes.load(Ordering::Relaxed);
+    // These are no runs. The second follows the control messages of the activation.
+    for _ in 0..2 {
+        site.run("chat/ann", &[add("n")], AtMostOnce).await;
+    }
+    assert_eq!(memory(), 100);
+    // Because of the subscription the actor waits for the commit, after which its mailbox is empty.
+    let steps = [Do::Subscribe("news".into(), true)];
+    site.run("chat/ann", &steps, AtLeastOnce).await;
+    until("the instance has ended", || memory() == 0).await;
+}
