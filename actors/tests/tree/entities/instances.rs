@@ -256,8 +256,8 @@ async fn entity_has_no_instance_after_its_run() {
         site.run("chat/ann", &[add("n")], AtMostOnce).await;
     }
     assert_eq!(memory(), 100);
-    // Because of the subscription the actor waits for the commit, after which its mailbox is empty.
-    let steps = [Do::Subscribe("news".into(), true)];
+    // Unsubscribing makes the actor wait for the commit, after which its mailbox is empty.
+    let steps = [Do::Subscribe("news".into(), false)];
     site.run("chat/ann", &steps, AtLeastOnce).await;
     until("the instance has ended", || memory() == 0).await;
 }
