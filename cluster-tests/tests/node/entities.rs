@@ -203,6 +203,7 @@ async fn commands_about_an_entity_leave_its_agent_and_other_entities_alone() -> 
     for (line, code, part) in [
         ("entity show ID --jq .timers", 0, "1"),
         ("entity show ID --jq .keys", 0, "1"),
+        ("entity delete ID --dry-run", 0, "besides 1 stored key"),
         ("agent timers cancel ID far --dry-run", 0, "of entity"),
         ("agent timers cancel ID far --yes", 0, "cancelled"),
         ("agent timers cancel ID far --yes", 3, "unknown timer"),

@@ -194,7 +194,7 @@ pub(crate) async fn remove_agent(call: &Call) -> Answer<Plan<'_>> {
     let record = agent_record(node, &address).await?;
     let before = current(node, &record).await;
     let entities = lost_entities(&before);
-    let preview = async move { Ok(Json(DryRun::new(removal(node, &record, &entities)?))) };
+    let preview = async move { Ok(Json(DryRun::new(removal(node, &record, &entities).await?))) };
     Ok(Plan::with_preview(preview, async move {
         let record = remove(node, address)
             .await
@@ -238,22 +238,22 @@ fn lost_entities(agent: &Agent) -> String {
 }
 
 /// The effect of removing an agent.
-fn removal(node: &Permitted, record: &AgentRecord, entities: &str) -> Answer<String> {
+async fn removal(node: &Permitted, record: &AgentRecord, entities: &str) -> Answer<String> {
     let versions = counted(record.versions.len(), "version");
     let ledger = node.ledger(record.partition)?;
     let own = if entities.is_empty() { "" } else { "its own " };
-    let (address, lost) = (&record.address, lost_data(&ledger, record.id)?);
+    let (address, lost) = (&record.address, lost_data(&ledger, record.id).await?);
     Ok(format!(
         "deletes agent {address} with {versions}{entities} and {own}{lost}"
     ))
 }
 
 /// The keys, timers and messages of an agent or entity, for the effect of its deletion.
-pub(super) fn lost_data(ledger: &StoredLedger, id: AgentId) -> Answer<String> {
-    // Timers are stored as keys, and would be counted among them.
+pub(super) async fn lost_data(ledger: &StoredLedger, id: AgentId) -> Answer<String> {
+    let keys = counted(entities::key_count(ledger, id).await?, "stored key");
     let keys = match StoredTimers::of(ledger, id).count()? {
-        0 => counted(ledger.usage(id)?.keys, "stored key"),
-        timers => format!("{} besides its stored keys", counted(timers, "timer")),
+        0 => keys,
+        timers => format!("{} besides {keys}", counted(timers, "timer")),
     };
     let waiting = match ledger.waiting_count(id)? {
         0 => "no durable message waits".to_owned(),

@@ -194,6 +194,17 @@ fn named(call: &Call) -> Answer<Address> {
     Ok(call.address("agent")?.with_entity(name("entity", &entity)?))
 }
 
+/// The number of keys that the program of an agent or entity sees.
+pub(super) async fn key_count(ledger: &StoredLedger, id: AgentId) -> Answer<u64> {
+    let (all, ledger) = (ledger.usage(id)?.keys, ledger.clone());
+    // Timers, conversations and runs are keys too. The storage limit and the retention of runs bound them.
+    let read = move || ledger.kv_keys(id, &RESERVED.to_string(), None, usize::MAX);
+    let of_runtime = tokio::task::spawn_blocking(read)
+        .await
+        .map_err(|error| Failure::internal("reading the store was interrupted", &error))??;
+    Ok(all.saturating_sub(count(of_runtime.len())))
+}
+
 pub(crate) async fn get_entity(call: &Call) -> Answer<Json<Entity>> {
     let (node, address) = (call.node()?, named(call)?);
     let (port, storage) = (
@@ -202,12 +213,7 @@ pub(crate) async fn get_entity(call: &Call) -> Answer<Json<Entity>> {
     );
     let (id, record) = storage.entity.ok_or_else(|| unknown(&address))?;
     let usage = storage.ledger.usage(storage.id)?;
-    // Timers and conversations are keys too. The entity's storage limit bounds them.
-    let (ledger, key) = (storage.ledger.clone(), storage.id);
-    let read = move || ledger.kv_keys(key, &RESERVED.to_string(), None, usize::MAX);
-    let of_runtime = tokio::task::spawn_blocking(read)
-        .await
-        .map_err(|error| Failure::internal("reading the store was interrupted", &error))??;
+    let keys = key_count(&storage.ledger, storage.id).await?;
     let active = port.active_entity(&id);
     let mailbox = active.as_ref().map_or(0, |active| active.queued().0);
     let listed = ListedEntity {
@@ -220,7 +226,7 @@ pub(crate) async fn get_entity(call: &Call) -> Answer<Json<Entity>> {
         node: Some(node.about.name.to_string()),
         partition: number(storage.agent.partition),
         topics: topics.map(|(topic, _)| topic.to_string()).collect(),
-        keys: Some(usage.keys.saturating_sub(count(of_runtime.len()))),
+        keys: Some(keys),
         stored_bytes: Some(usage.bytes),
         timers: Some(StoredTimers::of(&storage.ledger, storage.id).count()?),
         waiting: Some(
@@ -239,7 +245,7 @@ pub(crate) async fn delete_entity(call: &Call) -> Answer<Plan<'_>> {
         port(node, &address).await?,
         Storage::of(node, &address).await?,
     );
-    let lost = lost_data(&storage.ledger, storage.id)?;
+    let lost = lost_data(&storage.ledger, storage.id).await?;
     Ok(Plan::new(
         format!("deletes entity {address} with {lost}"),
         async move {
