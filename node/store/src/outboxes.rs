@@ -1,5 +1,5 @@
 //! The rows of outboxes. Their messages are in `pending`, under the id of a pseudo agent, and each has an empty row in `meta` by
-//! which it is found from its conversation.
+//! which it is found from its conversation, and its outbox among the mailboxes.
 
 use std::{collections::HashMap, ops::Bound};
 
@@ -37,10 +37,13 @@ pub(super) fn head(row: &[u8]) -> Option<Head> {
     Some(postcard::take_from_bytes(raw("pending", row).ok()?).ok()?.0)
 }
 
+/// What the names of the rows in `meta` start with.
+const UNSENT: &str = "unsent/";
+
 /// What the names of the rows for one conversation start with.
 fn prefix(outbox: &IdKey, conversation: ConversationId) -> String {
     let (outbox, conversation) = (u128::from_be_bytes(*outbox), conversation.uuid().as_u128());
-    format!("unsent/{outbox:032x}/{conversation:032x}/")
+    format!("{UNSENT}{outbox:032x}/{conversation:032x}/")
 }
 
 /// The row in `meta` of a message in an outbox. A damaged message has none: `check` reports it.
@@ -70,33 +73,60 @@ impl Group<'_> {
 }
 
 impl Reader<'_> {
-    /// The id of each outbox with messages, and the receiver of its first one unless that is damaged.
-    pub(super) fn each_outbox(&self) -> Result<Vec<(AgentId, Option<Principal>)>, ReadError> {
+    /// The id of each outbox with messages, also of Caxton 0.1. Reads a row of every mailbox that is not empty.
+    pub(super) fn scan_for_outboxes(&self) -> Result<Vec<AgentId>, ReadError> {
         let (mut found, mut next) = (Vec::new(), Some(IdKey::default()));
         while let Some(from) = next {
             let keys = (Bound::Included(pending_key(&from, 0)), Bound::Unbounded);
             let first = self.select(|tables| tables.pending.excerpt(keys, Order::Ascending, 1))?;
-            let Some((key, row)) = first.rows()?.next().transpose()? else {
+            let Some((key, _)) = first.rows()?.next().transpose()? else {
                 break;
             };
             let (agent, _) = split_pending_key(&key);
             if is_outbox_key(&agent) {
-                let receiver = head(row.value()).map(|(_, _, _, receiver, _)| receiver);
-                found.push((agent_of(&agent), receiver));
+                found.push(agent_of(&agent));
             }
             next = after_agent(&agent);
         }
         Ok(found)
     }
 
+    /// The outboxes with messages, from their rows in `meta`: every waiting run has a message in `pending`.
     pub(super) fn outboxes(&self) -> Result<Vec<OutboxId>, ReadError> {
-        let all = self.each_outbox()?.into_iter();
-        let current = all.filter(|(id, _)| !is_former_outbox(*id));
-        let named = current.filter_map(|(id, receiver)| {
-            let receiver = receiver?.as_agent()?.clone();
-            Some(OutboxId { id, receiver })
-        });
-        Ok(named.collect())
+        let (mut found, mut after) = (Vec::new(), UNSENT.to_owned());
+        loop {
+            let keys = (
+                Bound::Excluded(after),
+                Bound::Excluded(format!("{UNSENT}~")),
+            );
+            let first = self.select(|tables| tables.meta.excerpt(keys, Order::Ascending, 1))?;
+            let Some((name, _)) = first.rows()?.next().transpose()? else {
+                return Ok(found);
+            };
+            let id = name
+                .split('/')
+                .nth(1)
+                .and_then(|id| u128::from_str_radix(id, 16).ok());
+            after = name;
+            if let Some(id) = id {
+                found.extend(self.outbox(&id.to_be_bytes())?);
+                after = after.max(format!("{UNSENT}{id:032x}/~"));
+            }
+        }
+    }
+
+    /// `None` if it is empty or of Caxton 0.1, or its first message is damaged.
+    fn outbox(&self, key: &IdKey) -> Result<Option<OutboxId>, ReadError> {
+        let [first, last] = [0, u64::MAX].map(|end| Bound::Included(pending_key(key, end)));
+        let rows =
+            self.select(|tables| tables.pending.excerpt((first, last), Order::Ascending, 1))?;
+        let (id, row) = (agent_of(key), rows.rows()?.next().transpose()?);
+        Ok(match row.and_then(|(_, row)| head(row.value())) {
+            Some((_, _, _, Principal::Agent(receiver), _)) if !is_former_outbox(id) => {
+                Some(OutboxId { id, receiver })
+            }
+            _ => None,
+        })
     }
 
     /// Also finds a message that is not committed yet: the next reaction of its sender does not wait for that.
@@ -124,7 +154,7 @@ impl StoredLedger {
     /// The store cannot be read.
     pub fn senders_of_unsent(&self) -> Result<HashMap<Address, u64>, LedgerError> {
         let mut senders = HashMap::new();
-        for (outbox, _) in self.read(|reader| reader.each_outbox())? {
+        for outbox in self.read(|reader| reader.scan_for_outboxes())? {
             let [first, last] = [0, u64::MAX].map(|end| pending_key(&agent_key(outbox), end));
             let keys = (Bound::Included(first), Bound::Included(last));
             self.each_row_in(

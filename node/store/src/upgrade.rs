@@ -119,7 +119,7 @@ impl Group<'_> {
 
 impl StoredLedger {
     pub(super) async fn upgrade_former_outboxes(self) -> Result<(), LedgerError> {
-        for (id, _) in self.read(|reader| reader.each_outbox())? {
+        for id in self.read(|reader| reader.scan_for_outboxes())? {
             let (former, mut is_done) = (agent_key(id), !is_former_outbox(id));
             while !is_done {
                 let part = move |group: &mut Group<'_>| group.upgrade_part(&former);

@@ -57,6 +57,9 @@ async fn messages_in_former_outboxes_go_to_those_of_their_receivers_in_their_ord
     }
     assert_eq!(store.outboxes().unwrap(), []);
     store.upgrade_outboxes().await.unwrap();
+    let mut expected = receivers.map(outbox);
+    expected.sort_by_key(|outbox| outbox.id.uuid());
+    assert_eq!(store.outboxes().unwrap(), expected);
     for (first, receiver) in (0..).zip(receivers) {
         let waiting = store.pending(outbox(receiver).id, 0, usize::MAX).unwrap();
         let ids: Vec<_> = waiting.iter().map(|one| one.envelope.id).collect();
