@@ -15,6 +15,7 @@
 use std::{
     io,
     ops::Bound,
+    path::PathBuf,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering},
@@ -23,7 +24,11 @@ use std::{
 
 use redb::{BackendError, StorageBackend};
 
-use super::{checksums::Checksums, opening::Progress};
+use super::{
+    checksums::Checksums,
+    opening::Progress,
+    writeback::{WrittenRange, write_slices},
+};
 
 /// Bytes that are rewritten at once.
 const CHUNK_BYTES: usize = 1 << 20;
@@ -40,12 +45,6 @@ struct UnflushedWrites {
     doubtful: Vec<WrittenRange>,
 }
 
-#[derive(Clone, Copy, Debug)]
-struct WrittenRange {
-    offset: u64,
-    bytes: usize,
-}
-
 impl Unflushed {
     fn lock(&self) -> MutexGuard<'_, UnflushedWrites> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
@@ -59,6 +58,8 @@ pub(super) struct FlushedBackend<B> {
     unflushed: Unflushed,
     checksums: Checksums,
     progress: Option<Progress>,
+    /// The file of `inner`, if it is flushed in slices.
+    path: Option<PathBuf>,
     /// Whether no range of an earlier failure remains.
     is_rewritten: AtomicBool,
     /// Whether a write or a flush failed.
@@ -77,9 +78,21 @@ impl<B: StorageBackend> FlushedBackend<B> {
             unflushed,
             checksums,
             progress,
+            path: None,
             is_rewritten: AtomicBool::new(false),
             has_failed: AtomicBool::new(false),
         }
+    }
+
+    pub(super) fn in_slices(self, path: Option<PathBuf>) -> Self {
+        Self { path, ..self }
+    }
+
+    fn flush(&self, written: &[WrittenRange]) -> io::Result<()> {
+        if let Some(path) = &self.path {
+            write_slices(path, self.inner.len()?, written)?;
+        }
+        self.inner.sync_data()
     }
 
     fn record_failure<T>(&self, done: io::Result<T>) -> io::Result<T> {
@@ -149,7 +162,7 @@ impl<B: StorageBackend> StorageBackend for FlushedBackend<B> {
         self.rewrite_doubtful()?;
         self.checksums.store(false);
         let fresh = std::mem::take(&mut self.unflushed.lock().fresh);
-        self.record_failure(self.inner.sync_data())
+        self.record_failure(self.flush(&fresh))
             .inspect_err(|_| self.unflushed.lock().doubtful.extend(fresh))
     }
 

@@ -19,7 +19,7 @@
 //! - `read`, `read_letters`: read them; `file`: creates and opens `node.redb`; `medium`: where it and its log are;
 //!   `backend`: a database in a file that may be encrypted;
 //!   `opening`: progress while it is opened; `flush`: repeats failed flushes; `checksums`: detects blocks that changed on
-//!   the disk; `saved_checksums`: keeps these checksums across restarts.
+//!   the disk; `saved_checksums`: keeps these checksums across restarts; `writeback`: divides a large flush.
 //! - `programs`: programs as files named by their hash; `check`: the offline verification; `overlay`: keeps it and
 //!   the export from changing the database.
 //! - [`copies`]: the ledgers of partitions; `parts`: reads a ledger for another one; `moving`: agents that enter or leave one;
@@ -90,6 +90,7 @@ mod transaction;
 mod uncommitted;
 mod upgrade;
 mod usage;
+mod writeback;
 mod writer;
 
 #[cfg(test)]

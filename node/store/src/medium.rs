@@ -162,7 +162,8 @@ impl FileMedium {
             self.unflushed.clone(),
             self.checksums.clone(),
             self.progress.clone(),
-        );
+        )
+        .in_slices((!self.is_read_only).then(|| self.path.clone()));
         Builder::new()
             .set_cache_size(self.cache_bytes)
             .set_check_integrity_on_open(verify == Verify::Everything)
