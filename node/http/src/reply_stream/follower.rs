@@ -67,36 +67,10 @@ enum Search {
     Busy,
 }
 
-/// Whether the receiver has a journal.
-#[derive(Clone, Copy)]
-enum Journal {
-    Present,
-    Absent,
-    /// It has not run on this node during the request, and the cluster's directory does not record journals.
-    Unknown,
-}
-
-impl Journal {
-    /// Whether a search after the request was accepted shows that it is no run.
-    const fn rules_out_run(self, search: &Search) -> bool {
-        match search {
-            Search::Found(..) => false,
-            Search::NotFound => true,
-            Search::Busy => matches!(self, Self::Absent),
-        }
-    }
-
-    /// Whether a stream ends with an error instead of its result after [`CATCH_UP`].
-    const fn fails_overdue_stream(self, is_run: bool) -> bool {
-        is_run || matches!(self, Self::Present)
-    }
-}
-
 impl FollowedRequest {
     /// The parts and resets of its run after `position`; none if it is no run. An error is the last item.
     pub(super) fn follow(self, position: PartPosition) -> BoxStream<'static, FollowedEvent> {
         let follower = Follower {
-            journal: self.journal().unwrap_or(Journal::Unknown),
             request: self,
             position,
             is_run: position.count > 0,
@@ -124,17 +98,6 @@ impl FollowedRequest {
     fn partition(&self) -> Option<PartitionId> {
         let node = self.context.seen(&self.caller);
         node.tree.gateway.partition_of(&self.receiver)
-    }
-
-    /// `None` unless the receiver runs on this node.
-    fn journal(&self) -> Option<Journal> {
-        let node = self.context.seen(&self.caller);
-        let version = node.tree.gateway.routes().get(&self.receiver)?.version();
-        Some(if node.tree.gateway.has_journal(&version) {
-            Journal::Present
-        } else {
-            Journal::Absent
-        })
     }
 
     /// Whether a search of this node misses no ledger that a later search could read.
@@ -222,8 +185,6 @@ fn parse(event: &[u8]) -> Option<(PartPosition, ReplyEvent)> {
 }
 
 struct Follower {
-    /// As last seen: a node unloads the receiver when it stops leading its partition.
-    journal: Journal,
     request: FollowedRequest,
     position: PartPosition,
     /// Whether the request is known to be a run.
@@ -251,8 +212,7 @@ impl Follower {
             codes::NOT_READY,
             "the request was answered, but the parts of its reply cannot be read",
         );
-        self.journal
-            .fails_overdue_stream(self.is_run)
+        (self.is_run || self.is_busy)
             .then(|| Err(failure.command(format!("caxton run show {}", self.request.id))))
     }
 
@@ -287,10 +247,6 @@ impl Follower {
             self.node = request.other_node();
             let search = request.search(self.node.as_ref(), self.position).await;
             self.is_busy = matches!(search, Search::Busy);
-            self.journal = request.journal().unwrap_or(self.journal);
-            if is_accepted && !self.is_run && self.journal.rules_out_run(&search) {
-                return None;
-            }
             match search {
                 // An ended run of another request may belong to an expired use of the same key.
                 Search::Found(events, ended_trace)
@@ -303,6 +259,7 @@ impl Follower {
                     self.is_run = true;
                     return Some(events);
                 }
+                Search::NotFound if is_accepted && !self.is_run => return None,
                 Search::Found(..) | Search::NotFound | Search::Busy => {}
             }
             pause = pause.saturating_mul(3);
@@ -316,20 +273,6 @@ impl Follower {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn unreachable_receiver_fails_a_stream_only_with_a_journal_or_run() {
-        for (journal, waits, fails) in [
-            (Journal::Present, true, true),
-            (Journal::Unknown, true, false),
-            (Journal::Absent, false, false),
-        ] {
-            assert_eq!(journal.rules_out_run(&Search::Busy), !waits);
-            assert_eq!(journal.fails_overdue_stream(false), fails);
-            assert!(journal.rules_out_run(&Search::NotFound));
-            assert!(journal.fails_overdue_stream(true));
-        }
-    }
 
     #[test]
     fn search_without_the_partition_of_the_receiver_is_inconclusive() {
