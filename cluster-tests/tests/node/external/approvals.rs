@@ -1,14 +1,19 @@
 //! Approvals, and programs that try to avoid them.
 
-use std::fs;
+use std::{fs, mem};
 
 use anyhow::Result;
-use caxton_cluster_tests::operator::until;
+use caxton_cluster_tests::{
+    Home,
+    operator::{Operator, until},
+};
 
 use super::{
-    Site, contains,
-    runs::{assert_repeated_once, site, until_calls},
+    Site, configure, contains,
+    runs::{assert_repeated_once, site, until_calls, with_job},
+    server::Server,
 };
+use crate::node::{BINARY, shell::three_nodes};
 
 const POLICY: &str = r#"
 @id("large") @approval forbid (principal, action == Action::"execute", resource == Tool::"default/math")
@@ -21,9 +26,21 @@ when { context.path == "/small" || context.path == "/wait" || (context.path == "
 @id("model") @approval forbid (principal == Agent::"default/bank", action == Action::"execute", resource == Model::"default/default");
 "#;
 const LARGE: &str = r#"tool math/add {"a": 500, "b": 1}"#;
+/// Six calls, of which the fifth needs an approval.
+const WORKFLOW: &str = r#"model default plan
+start tool math/add {"a": 1, "b": 2}
+start tool math/add {"a": 3, "b": 4}
+all
+model default draft
+tool math/add {"a": 500, "b": 1}
+model default report
+check"#;
 
 async fn guarded_site() -> Result<Site> {
-    let site = site("").await?;
+    with_policy(site("").await?)
+}
+
+fn with_policy(site: Site) -> Result<Site> {
     site.deploy("bank", "--right 'send default/*' --right 'model default'")?;
     fs::write(site.home.path().join("held.cedar"), POLICY)?;
     site.sh("caxton policy apply held.cedar")?;
@@ -64,9 +81,7 @@ impl Site {
 async fn workflow_that_is_killed_at_each_step_makes_no_finished_call_again() -> Result<()> {
     let mut site = guarded_site().await?;
     site.server.hold_new_calls();
-    let tools =
-        "start tool math/add {\"a\": 1, \"b\": 2}\nstart tool math/add {\"a\": 3, \"b\": 4}\nall";
-    let id = site.begin("job/7", &format!("model default plan\n{tools}\nmodel default draft\n{LARGE}\nmodel default report\ncheck")).await?;
+    let id = site.begin("job/7", WORKFLOW).await?;
     for calls in [1, 4, 7, 9, 11] {
         if calls == 9 {
             contains(
@@ -83,6 +98,62 @@ async fn workflow_that_is_killed_at_each_step_makes_no_finished_call_again() -> 
     contains(&site.output(&id, "succeeded").await?, "501")?;
     assert_repeated_once(&site.server, 6);
     assert_eq!(site.shown(&id)?.approvals.len(), 1);
+    let shown = site.sh(&format!("caxton run show {id}"))?;
+    let (model, tool) = ("model default", "tool math/add");
+    for (step, target) in [model, tool, tool, model, tool, model].iter().enumerate() {
+        contains(&shown, &format!("{step} {target} succeeded"))?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn workflow_is_approved_after_a_failover_and_makes_each_call_once() -> Result<()> {
+    let (mut home, server) = (Home::new(BINARY)?, Server::start().await?);
+    configure(&mut home, &server, "")?;
+    let [node, second, third] = three_nodes(&home)?;
+    let operator = Operator {
+        client: home.client()?,
+    };
+    let mut site = with_policy(with_job(Site {
+        home,
+        node,
+        operator,
+        server,
+    })?)?;
+    site.sh("caxton cluster status --wait healthy --timeout 60s")?;
+    let id = site.begin_waiting("job/7", WORKFLOW).await?;
+    let approval = site.held(&id).await?;
+
+    let leader = site.sh("caxton entity show default/job/7 --jq .node")?;
+    if leader.contains("node-2") {
+        second.kill()?;
+    } else if leader.contains("node-3") {
+        third.kill()?;
+    } else {
+        site.sh("caxton context select node-2")?;
+        mem::replace(&mut site.node, second).kill()?;
+    }
+    until("the run on another node", async || {
+        Ok(site.shown(&id).ok().filter(|run| run.state == "waiting"))
+    })
+    .await?;
+    let (model, tool) = ("/v1/chat/completions", "/mcp");
+    assert_eq!(site.paths(), [model, tool, tool, model]);
+
+    // The other partitions of the killed node may still have no leader.
+    let approve = format!("caxton approval approve {approval} --yes");
+    until("the decision", async || {
+        Ok((site.sh(&approve).is_ok() || site.paths().len() > 4).then_some(()))
+    })
+    .await?;
+    contains(
+        &site.sh(&format!("caxton run wait {id} --timeout 2m"))?,
+        "501",
+    )?;
+    assert_eq!(site.paths(), [model, tool, tool, model, tool, model]);
+    let approvals = site.shown(&id)?.approvals;
+    assert_eq!(approvals.len(), 1);
+    assert_eq!(approvals[0].state, "approved");
     Ok(())
 }
 

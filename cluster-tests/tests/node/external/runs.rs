@@ -20,7 +20,10 @@ pub(super) const RIGHTS: &str =
 
 /// A node with a model, tools, and the agent `job`, which has a journal.
 pub(super) async fn site(settings: &str) -> Result<Site> {
-    let site = Site::with(settings).await?;
+    with_job(Site::with(settings).await?)
+}
+
+pub(super) fn with_job(site: Site) -> Result<Site> {
     site.sh(
         "caxton model add default --provider openai --url URL; caxton tool add math --url URL/mcp",
     )?;
