@@ -270,7 +270,13 @@ fn complete(request: &Received) -> Result<String> {
     let usage = json!({ "prompt_tokens": 10, "completion_tokens": 5 });
     Ok(if prompt.get("stream") == Some(&json!(true)) {
         let piece = event(&json!({ "choices": [{ "delta": { "content": "long " } }] }));
+        let count: usize = text.strip_prefix("count to ").map_or(Ok(0), str::parse)?;
+        let numbers: String = (1..=count)
+            .map(|number| json!({ "content": format!("{number} ") }))
+            .map(|delta| event(&json!({ "choices": [{ "delta": delta }] })))
+            .collect();
         piece.repeat(if text == "many" { 200 } else { 0 })
+            + numbers.as_str()
             + &event(
                 &json!({ "choices": [{ "delta": message, "finish_reason": "stop" }], "usage": usage }),
             )

@@ -12,6 +12,7 @@ use caxton_cluster_tests::{
     Home,
     operator::{durable, until},
 };
+use caxton_testing::rounds;
 use tokio::time::timeout;
 
 use super::{configure, contains, runs::site, server::Server};
@@ -169,6 +170,27 @@ async fn command_resumes_after_a_kill_and_prints_equal_text_once() -> Result<()>
         command.wait()?.success() && rest.starts_with(REST),
         "{rest}"
     );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn long_answer_of_a_model_arrives_whole_with_default_limits() -> Result<()> {
+    let site = site("").await?;
+    let pieces = rounds::few_or_all(6_000_u32, 32_000);
+    let request = post(&format!("model-stream default count to {pieces}\ncheck"))?;
+    let mut stream = Stream::open(&site.operator.client, request, None).await?;
+    let text = stream.rest().await?;
+    let numbers = Vec::from_iter((1..=pieces).map(|number| number.to_string())).join(" ");
+    let expected = format!("The {numbers} answer is count to {pieces}");
+    let reply = stream.sent.and_then(|sent| sent.answer?.content);
+    let reply = reply.unwrap_or_default();
+    ensure!(
+        text == expected && reply.starts_with(&expected),
+        "the parts have {} of {} bytes, and the reply begins with: {reply:.200}",
+        text.len(),
+        expected.len()
+    );
+    assert_eq!(site.paths().len(), 1);
     Ok(())
 }
 
