@@ -2,13 +2,14 @@
 
 use std::fs;
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
+use aws_lc_rs::digest::{SHA256, digest};
 use caxton_api::types::RunReceipt;
 use caxton_cluster_tests::{
     Home,
     operator::{Operator, durable, until},
 };
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::{Site, configure, contains, runs::site, server::Server};
 use crate::node::{
@@ -33,6 +34,39 @@ fn export(home: &Home, id: &str) -> Result<RunReceipt> {
     Ok(serde_json::from_slice(&fs::read(
         home.path().join("receipt.json"),
     )?)?)
+}
+
+/// Compares the hashes of the program and of its call `POST URL/small confidential` with values that no node has computed.
+fn check_hashes(site: &Site, statement: &Value) -> Result<()> {
+    let manifest = include_str!("../../../../sandbox/demos/wasm/manifest.toml");
+    let program = manifest
+        .lines()
+        .skip_while(|line| *line != "[script]")
+        .find_map(|line| line.strip_prefix("sha256 = "))
+        .context("the manifest has no hash of `script`")?;
+    assert_eq!(
+        statement["program"],
+        format!("sha256:{}", program.trim_matches('"'))
+    );
+
+    // The journal's formats. A request has two tags (not streamed, HTTP) and the hashes of its fields.
+    let mut request = vec![0_u8, 0];
+    for field in ["POST", "URL/small", "confidential"] {
+        request.extend_from_slice(digest(&SHA256, site.filled(field).as_bytes()).as_ref());
+    }
+    // A response has a tag, the status, the headers and the body, in postcard.
+    let response = b"\x04\xc8\x01\x01\x0econtent-length\x015\x05small".to_vec();
+    assert_eq!(statement["steps"].as_array().map(Vec::len), Some(1));
+    for (field, bytes) in [("request", request), ("response", response)] {
+        fs::write(site.home.path().join(field), bytes)?;
+        let hash = site.sh(&format!("sha256sum {field} | head -c 64"))?;
+        assert_eq!(
+            statement["steps"][0][field],
+            format!("sha256:{hash}"),
+            "{field}"
+        );
+    }
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -62,7 +96,18 @@ async fn approval_is_announced_and_its_approver_is_in_a_receipt_that_needs_no_no
         assert_eq!(shown.trim(), count, "{command}");
     }
     site.refuses(&format!("caxton run receipt {id}"), "only an ended run")?;
-    site.sh(&format!("caxton approval approve {id}.0 --yes"))?;
+    site.sh("caxton operator set ada --role project-manager@default")?;
+    site.sh("caxton apikey create ada --operator ada --out ada.key")?;
+    site.sh(&format!(
+        "caxton --api-key-file ada.key approval approve {id}.0 --yes"
+    ))?;
+    let actor = until("the audit event of the approval", async || {
+        let list = "caxton audit list --all --type authorization.approval_granted";
+        let actors = site.sh(&format!("{list} --jq '.items[].line | fromjson | .actor'"))?;
+        Ok((!actors.is_empty()).then_some(actors))
+    })
+    .await?;
+    assert_eq!(actor, "operator:ada");
 
     let receipt = export(&site.home, &id)?;
     let statement: Value = serde_json::from_str(&receipt.statement)?;
@@ -71,7 +116,15 @@ async fn approval_is_announced_and_its_approver_is_in_a_receipt_that_needs_no_no
     let sha256 = |text: &str| site.sh(&format!("printf %s '{text}' | sha256sum | head -c 64"));
     assert_eq!(statement["message"], format!("sha256:{}", sha256(script)?));
     assert_eq!(approval["digest"], announced["data"]["digest"]);
-    assert_eq!(approval["decisions"][0]["by"], statement["sender"]);
+    assert_eq!(approval["decisions"][0]["by"], "operator:ada");
+    assert_eq!(statement["sender"], "operator:admin");
+    assert_eq!(statement["deployed_by"], "operator:admin");
+    assert_eq!(statement["chain"], json!(["operator:admin", "default/job"]));
+    assert_eq!(
+        statement["result"],
+        format!("sha256:{}", sha256("200 small")?)
+    );
+    check_hashes(&site, &statement)?;
     assert_eq!(announcements().len(), 1);
     for text in [&body, &receipt.statement, &site.sh("caxton audit export")?] {
         assert!(!text.contains("confidential"), "{text}");
