@@ -192,6 +192,26 @@ async fn run_whose_sender_was_revoked_does_not_continue() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn right_that_is_removed_while_a_run_waits_is_denied_when_it_wakes() -> Result<()> {
+    let site = site("").await?;
+    let script = "model default before\npromise go\nmodel default after\nfetch GET URL/small";
+    let ids = [
+        site.begin_waiting("job", script).await?,
+        site.begin_waiting("job/7", script).await?,
+    ];
+    site.deploy("job", "--right 'send default/*'")?;
+    for id in ids {
+        site.resolve(&id, "go")?;
+        let output = site.output(&id, "succeeded").await?;
+        contains(&output, "answer is before")?;
+        contains(&output, "resolved error denied: the agent has no right")?;
+    }
+    let model = "/v1/chat/completions";
+    assert_eq!(site.paths(), [model, model, "/small", "/small"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn query_beside_a_run_reads_committed_keys_and_changes_nothing() -> Result<()> {
     let site = site("").await?;
     site.sh("caxton agent deploy demo:script --name job --env QUERIES=run")?;
