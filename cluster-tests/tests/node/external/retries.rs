@@ -1,8 +1,12 @@
 //! The node repeats calls that a server has refused for the moment.
 
 use anyhow::Result;
+use caxton_cluster_tests::operator::until;
 
-use super::runs::{RIGHTS, site};
+use super::{
+    contains,
+    runs::{RIGHTS, site},
+};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn models_are_retried_with_a_journal_and_other_calls_only_by_their_setting() -> Result<()> {
@@ -60,5 +64,24 @@ async fn models_are_retried_with_a_journal_and_other_calls_only_by_their_setting
         let made = site.server.calls().len() - before;
         assert_eq!(made, requests, "{agent}: {status}");
     }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn run_that_exhausts_its_retries_fails_and_is_a_dead_letter() -> Result<()> {
+    let site = site("").await?;
+    site.deploy("job", &format!("{RIGHTS} --limit model_retries=2"))?;
+    site.server.refuse_next(3, 429, 0);
+    let id = site.begin("job", "model default a\ncheck").await?;
+    let run = site.until_state(&id, "failed").await?;
+    assert_eq!(run.steps[0].state, "failed");
+    contains(&run.reason.unwrap_or_default(), "busy")?;
+    let letter = until("a dead letter", async || {
+        Ok(site.operator.dead_letters().await?.pop())
+    })
+    .await?;
+    assert_eq!(letter.message, id);
+    assert_eq!(letter.fault, "failed");
+    assert_eq!(site.paths().len(), 3);
     Ok(())
 }
