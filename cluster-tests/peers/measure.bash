@@ -1,4 +1,4 @@
-# Functions of `erlang-tls`, `etcd` and `redis`, which source this file. Each prints rows with the columns of docs/reference/benchmarks.md.
+# Functions of `erlang-tls`, `etcd` and `redis`, which source this file. Each prints rows with the columns of docs/internals/performance.md.
 
 # need TOOL…: ends the script if one is missing.
 need() {
