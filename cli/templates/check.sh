@@ -52,7 +52,7 @@ END
             mkdir "$project/node_modules"
             ln -s ../sdk "$project/node_modules/caxton"
             mkdir "$project/node_modules/deferred"
-            printf '%s\n' 'export async function later() { await null; }' 'export const soon = async (value) => value;' \
+            printf '%s\n' 'export async function later() { await null; return "later"; }' 'export const soon = async (value) => value;' \
                 >"$project/node_modules/deferred/index.js" ;;
         python)
             "$python_env/bin/python" -c 'import pytest' 2>/dev/null || "$python_env/bin/pip" install --quiet pytest
@@ -91,16 +91,12 @@ check_random() {
     [[ -n $first && $first != "$second" ]] || fail "the random numbers of two instances are \`$first\` and \`$second\`"
 }
 
-# check_promises NAME PROJECT: a promise fails its reaction, and an `async` function of the project fails the build.
+# check_promises NAME: the jobs of a package's promise run before the reaction ends, and a forgotten rejection fails it.
 check_promises() {
-    local text refusal
-    for text in async 'then'; do
-        if ask "$1" "$text" >/dev/null; then fail "the agent answered \`$text\`"; fi
-    done
-    [[ $(caxton agent logs "$1" | grep -c 'cannot use .async. or promises') == 2 ]] || fail "a promise was not logged"
-    printf '%s\n' 'export default () => void record();' 'async function record() {}' >"$2/async.js"
-    if refusal=$(cd "$2" && node sdk/build.js async.js -o async.wasm 2>&1); then fail "async.js was built"; fi
-    [[ $refusal == *'async.js:2: a function cannot be'* ]] || fail "the build failed with: $refusal"
+    [[ $(ask "$1" async) == 'later' ]] || fail "a promise did not work"
+    if ask "$1" forget >/dev/null; then fail "the agent answered although a promise was rejected"; fi
+    caxton agent logs "$1" | grep -F "NoPrice: no price of ink at $(place agent.js 'throw new')" >/dev/null \
+        || fail "the rejection was not logged"
 }
 
 # check_calls NAME LANG: calls, a timer, a topic, parts, and the migration of the key that the first program wrote.
@@ -164,12 +160,8 @@ check() {
     case $lang in
         rust) cp "$here/check/lib.rs" "$project/src/" ;;
         c) cp "$here/check/handler.c" "$project/" ;;
-        js)
-            cp "$here/check/agent.js" "$project/"
-            sed -i 's|sdk/build.js|& --tasks|' "$project/package.json" ;;
-        python)
-            cp "$here/check/app.py" "$project/"
-            sed -i 's/^world=.*/world=durable-agent/' "$project/build.sh" ;;
+        js) cp "$here/check/agent.js" "$project/" ;;
+        python) cp "$here/check/app.py" "$project/" ;;
     esac
     deploy "$project"
     case $lang in
@@ -188,7 +180,7 @@ check() {
     check_calls "$name" "$lang"
     [[ $lang == rust ]] || check_tasks "$name"
     case $lang in
-        js) check_countdown "$name"; check_promises "$name" "$project" ;;
+        js) check_countdown "$name"; check_promises "$name" ;;
         python) check_random "$name" generator ;;
     esac
 }

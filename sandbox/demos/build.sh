@@ -52,12 +52,16 @@ tools_python() {
 tools_js() {
   JS="$CACHE/npm-jco-$JCO"
   need node "https://nodejs.org (20 or later)"
-  [[ -f $JS/done ]] && return
+  # Also what the SDK needs for a build, which cli/templates/check.sh takes from here.
+  local packages
+  packages=$(node -p 'Object.entries(require(process.argv[1]).dependencies).map((pair) => pair.join("@")).join(" ")' \
+    "$HERE/../sdk-js/package.json")
+  [[ -f $JS/done && $(<"$JS/done") == "$packages" ]] && return
   need npm "https://nodejs.org (20 or later)"
   mkdir -p "$JS"
-  (cd "$JS" && npm init --yes >/dev/null && npm install --no-audit --no-fund --silent "@bytecodealliance/jco@$JCO") \
+  (cd "$JS" && npm init --yes >/dev/null && npm install --no-audit --no-fund --silent $packages "@bytecodealliance/jco@$JCO") \
     || die "npm could not install jco"
-  touch "$JS/done"
+  echo "$packages" >"$JS/done"
 }
 
 build_rust() {

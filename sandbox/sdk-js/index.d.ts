@@ -132,11 +132,12 @@ export function subConversation(parent: string, part: string): string;
 
 export type Returned = Outgoing | Outgoing[] | undefined | void;
 
-/** An agent: the default export of its module. It cannot be `async`, and a promise fails its reaction. */
-export type Handler = (((message: Message) => Returned) | { handle(message: Message): Returned }) & Versioned;
+/** An agent: the default export of its module. An `async` one is a `Handler<Promise<Returned>>`. */
+export type Handler<Result = Returned> = (((message: Message) => Result) | { handle(message: Message): Result }) &
+  Versioned;
 
 /** A handler, or the module that exports it by default. */
-export type Program = Handler | ({ default: Handler } & Versioned);
+export type Program<Result = Returned> = Handler<Result> | ({ default: Handler<Result> } & Versioned);
 
 /** The format of an agent's keys: two exports of its module, or two properties of its handler. */
 export interface Versioned {
@@ -149,7 +150,8 @@ export interface Versioned {
  * One step of a migration from the stored format. It may change only keys, within the limits of one reaction. It returns
  * nothing when it is done, or a cursor of 1 to 1,024 bytes, which the next step receives.
  */
-export type Migrate = (from: number, cursor: string | undefined) => string | undefined | null | void;
+export type Migrate = (from: number, cursor: string | undefined) => Cursor | Promise<Cursor>;
+type Cursor = string | undefined | null | void;
 
 /** The content type of health probes. The SDK answers them before the agent is called. */
 export const HEALTH_CONTENT_TYPE: string;

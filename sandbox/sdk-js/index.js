@@ -13,10 +13,12 @@
 // - src/host.js: what a node offers to a program.
 // - src/http.js, src/tools.js, src/models.js: HTTP requests, tools and language models.
 // - src/tasks.js: calls in parallel, sleeps and promises.
+// - src/loop.js: the event loop of a reaction.
+// - src/web/: `fetch`, timers and other globals of the web platform.
 // - src/logs.js: the agent's log, and the text of an exception in it.
 // - src/text.js: UTF-8.
-// - src/component.js, src/globals.js: the node that runs a compiled program. fake/ replaces it in tests.
-// - build.js: the command `caxton-build`, which compiles an agent.
+// - src/component.js, src/engine/: the node that runs a compiled program. fake/ replaces it in tests.
+// - build.js, bundle.js: the command `caxton-build`, which compiles an agent.
 
 export { CallError, Denied, Failed, FetchError, Invalid, ModelError, NotFound, Quota } from './src/errors.js';
 export { ask, authority, deleteEntity, env, find, kv, send } from './src/host.js';

@@ -6,11 +6,11 @@
 import type { Completion, FetchOptions, HttpResponse, PromptOptions, ToolResult, Turn } from './external.js';
 import type { Content, Message, Outgoing, OutgoingOptions } from './index.js';
 
-/** A call or wait that has started. It belongs to its reaction, and is not a `Promise`. */
-export interface Task<T> {
+/** A call or wait that has started. It belongs to its reaction, and can be awaited like a `Promise`. */
+export interface Task<T> extends Pick<Promise<T>, 'then' | 'catch' | 'finally'> {
   /** Whether a wait has received its result or its failure, or `cancel` has ended it. */
   readonly isDone: boolean;
-  /** Waits for the result, or throws the failure. A later call gives the same. */
+  /** Blocks until the result, or throws the failure. A later call gives the same. */
   wait(): T;
   /** Makes the task fail as `cancelled`, unless it is done. A request that has left may still have its effect. */
   cancel(): void;
@@ -28,9 +28,15 @@ export function ask(receiver: string, content?: Content, options?: OutgoingOptio
 export function ask(request: Outgoing): Task<Message>;
 export function fetch(url: string, options?: FetchOptions): Task<HttpResponse>;
 export function complete(model: string, prompt: string | readonly Turn[], options?: PromptOptions): Task<Completion>;
+/** Starts a completion whose texts `for await` reads once. Leaving the loop closes it; after its end it has `completion`. */
+export function stream(
+  model: string,
+  prompt: string | readonly Turn[],
+  options?: PromptOptions,
+): AsyncIterable<string> & { readonly completion: Completion };
 export function callTool(name: string, values?: object | string): Task<ToolResult>;
 
-/** Starts a sleep of `delay` milliseconds: `sleep(5000).wait()`. Only a run may sleep longer than the limit `wait`. */
+/** Starts a sleep of `delay` milliseconds: `await sleep(5000)`. Only a run may sleep longer than the limit `wait`. */
 export function sleep(delay: number): Task<undefined>;
 /** As `sleep`, for a date or milliseconds since the Unix epoch. */
 export function sleepUntil(time: Date | number): Task<undefined>;
@@ -42,5 +48,10 @@ export function first<T extends Task<unknown>[]>(...tasks: T): T[number];
 /** The results in the order of the arguments. The first failure is thrown at once, and the others stay open. */
 export function all<T extends unknown[]>(...tasks: { [K in keyof T]: Task<T[K]> }): T;
 
-/** Whether a task or a blocking call failed because it or its run was cancelled. Later calls are made. */
+/** Whether a call failed because it or its run was cancelled, also if a library has wrapped the error as its `cause`. */
 export function isCancelled(error: unknown): boolean;
+/**
+ * Lets the global `fetch` make requests again after it has failed as `cancelled`. Until then it fails again, so that a
+ * library's retry does not continue the run. The SDK's own calls are made without this.
+ */
+export function beginCompensation(): void;

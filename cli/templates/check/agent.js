@@ -82,9 +82,10 @@ export default function handle(message) {
       console.log({ total: 5n }, '😀😀'.slice(0, 3));
       return message.reply('inform', performance.now() >= built && built >= 0 ? 'ok' : 'the clock ran backwards');
     case 'async':
-      return void later();
-    case 'then':
-      return void Promise.resolve().then(() => {});
+      return later().then((text) => message.reply('inform', text));
+    case 'forget':
+      void later().then(() => priceOf('ink'));
+      return message.reply('inform', 'forgotten');
     default:
       return message.reply('inform', String(priceOf(message.text)));
   }

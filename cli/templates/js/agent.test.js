@@ -6,6 +6,7 @@ import { test } from 'node:test';
 import { decode } from 'caxton';
 import { Node, message } from 'caxton/fake';
 
+// After `caxton/fake`, which replaces `fetch` and `setTimeout` before a package can keep them.
 import handle from './agent.js';
 
 test('request is answered and counted', () => {

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Builds {{name}}.wasm: QuickJS with agent.js, the SDK and the imported packages, 1.6 MB.
+# Builds {{name}}.wasm: QuickJS with the agent, the SDK and the imported packages.
 set -eu
 cd "$(dirname "$0")"
 if ! command -v npm >/dev/null || ! node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)'; then

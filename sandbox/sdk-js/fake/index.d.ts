@@ -36,6 +36,8 @@ export function publication(
   fields?: Partial<Omit<Received, 'content' | 'performative' | 'replyWith'>>,
 ): Message;
 
+type AsyncProgram = Program<Returned | PromiseLike<Returned>>;
+
 /** The content of an `inform`, an error, or messages among which is `request.reply(…)`. Without a reply: `no-reply`. */
 export type Response = Content | CallError | Returned;
 
@@ -196,25 +198,29 @@ export class Node {
   /**
    * Runs one reaction and returns its messages. An exception of the agent undoes its writes and is thrown. It also ends
    * the conversation with the sender, unless a node would retry the message. With `delegated` the agent may act for the
-   * sender.
+   * sender. This and the next three methods return a promise if the program uses promises.
    */
   deliver(program: Program, message: Message, options?: { delegated?: boolean }): Outgoing[];
+  deliver(program: AsyncProgram, message: Message, options?: { delegated?: boolean }): Promise<Outgoing[]>;
   /**
    * Repeats the last durable message that a node would retry or keep as a dead letter, as `deliver` does for an equal
    * message. The agent receives the stored replies to its durable requests. Throws `Diverged` if it asks something
    * else, or less.
    */
   redeliver(program: Program): Outgoing[];
+  redeliver(program: AsyncProgram): Promise<Outgoing[]>;
   /**
    * Moves the clock by milliseconds, delivers the due timers in order, and returns the messages of their reactions. An
    * exception stops the clock at its timer, which stays set if a node would retry it.
    */
   advance(duration: number, program: Program): Outgoing[];
+  advance(duration: number, program: AsyncProgram): Promise<Outgoing[]>;
   /**
    * Runs all steps of the migration from a format on a copy of the keys, and returns their number. An exception changes
    * nothing. If the module exports `stateFormat`, pass the module: `import * as agent from './agent.js'`.
    */
-  migrate(program: Program, from: number): number;
+  migrate(program: { migrate(...values: any[]): Promise<unknown> }, from: number): Promise<number>;
+  migrate(program: AsyncProgram, from: number): number;
 }
 
 /** The message is illegal in its conversation. A node refuses it, and the agent does not receive it. */

@@ -2,6 +2,7 @@
 //
 // - node.js: the node: keys, log, sent messages, clock and migrations. It checks no rights.
 // - reaction.js: the host of one reaction.
+// - driver.js: runs its event loop, and gives it the globals `fetch` and `setTimeout`.
 // - limits.js: a node's default limits, and its checks of keys and messages.
 // - messages.js: messages as a node delivers them.
 // - calls.js: scripted replies to `ask`, and the stored replies of a durable message.

@@ -9,6 +9,7 @@ import { toBytes, withOnly } from '../src/text.js';
 import { Authority } from './authority.js';
 import { Calls } from './calls.js';
 import { Conversations, Refused } from './conversations.js';
+import { complete } from './driver.js';
 import { Servers } from './http.js';
 import { checkEntityId, isDeletion, isPart, sorted } from './limits.js';
 import { addressOf, message } from './messages.js';
@@ -29,12 +30,16 @@ const STEPS_MAX = 10_000;
  * @typedef {import('./calls.js').StoredCall} StoredCall
  */
 
+/** @template T @typedef {import('./driver.js').Steps<T>} Steps */
+
 /** The keys, timers, subscriptions and conversations of the agent itself, or of one entity. */
 class Actor {
   /** @type {Map<string, Uint8Array>} */
   kv = new Map();
   pending = new Timers();
   topics = new Topics([]);
+  /** Whether a reaction has begun and not ended. */
+  isBusy = false;
 
   /** @param {string[]} protocols */
   constructor(protocols) {
@@ -176,18 +181,28 @@ export class Node {
 
   /** @param {Program} program @param {Message} received @param {{ delegated?: boolean }} [options] */
   deliver(program, received, { delegated = false } = {}) {
+    return complete(this.#deliver(program, received, delegated));
+  }
+
+  /** @param {Program} program @param {Message} received @returns {Steps<Outgoing[]>} */
+  *#deliver(program, received, delegated = false) {
     const { entity } = received;
     const isNew = entity !== undefined && !this.entities.has(entity);
+    const actor = this.#receiverOf(received);
+    if (actor.isBusy) throw new Error('an agent handles one message at a time: `await` the earlier `deliver`');
+    actor.isBusy = true;
     try {
-      return this.#react(program, received, delegated);
+      return yield* this.#react(program, received, delegated);
     } catch (exception) {
       if (isNew) this.entities.delete(entity);
       throw exception;
+    } finally {
+      actor.isBusy = false;
     }
   }
 
-  /** @param {Program} program @param {Message} received @param {boolean} delegated */
-  #react(program, received, delegated) {
+  /** @param {Program} program @param {Message} received @param {boolean} delegated @returns {Steps<Outgoing[]>} */
+  *#react(program, received, delegated) {
     const actor = this.#receiverOf(received);
     const conversations = actor.conversations.copy();
     const { conversationId: conversation, sender: peer, protocol, performative: act } = received;
@@ -200,7 +215,7 @@ export class Node {
     const stored = earlier?.stored ?? [];
     const reaction = this.#reaction(received, actor.kv, { delegated, stored });
     try {
-      reaction.run(program);
+      yield* reaction.run(program);
     } catch (exception) {
       // A node retries a durable message after a fault. Otherwise it answers, or makes a dead letter.
       const isDurable = received.delivery === 'at-least-once';
@@ -231,6 +246,11 @@ export class Node {
 
   /** @param {number} duration @param {Program} program */
   advance(duration, program) {
+    return complete(this.#advance(duration, program));
+  }
+
+  /** @param {number} duration @param {Program} program @returns {Steps<Outgoing[]>} */
+  *#advance(duration, program) {
     const endMs = this.#timeline.nowMs + milliseconds(duration);
     /** @type {Outgoing[]} */
     const sent = [];
@@ -239,7 +259,7 @@ export class Node {
       simultaneous = timer.dueMs > this.#timeline.nowMs ? 1 : simultaneous + 1;
       if (simultaneous > TIMERS_MAX) throw new Error(`timer \`${timer.message.timer}\` is set without delay endlessly`);
       this.#timeline.nowMs = Math.max(this.#timeline.nowMs, timer.dueMs);
-      sent.push(...this.deliver(program, timer.message));
+      sent.push(...(yield* this.#deliver(program, timer.message)));
     }
     this.#timeline.nowMs = Math.max(this.#timeline.nowMs, endMs);
     return sent;
@@ -253,25 +273,32 @@ export class Node {
 
   /** @param {Program} program @param {number} from */
   migrate(program, from) {
+    return complete(this.#migrate(program, from));
+  }
+
+  /** @param {Program} program @param {number} from @returns {Steps<number>} */
+  *#migrate(program, from) {
     const to = agentOf(program).stateFormat;
     if (!(from >= 1 && from < to)) {
       const hint = 'pass the whole module if it exports `stateFormat`';
       throw new RangeError(`no migration from format ${from} to the program's format ${to}; ${hint}`);
     }
     const formats = JSON.stringify({ from, to });
-    const results = [this.#runSteps(program, formats, 'acme/agent', this.#agent)];
-    for (const [id, actor] of this.entities) results.push(this.#runSteps(program, formats, `acme/agent/${id}`, actor));
+    const results = [yield* this.#runSteps(program, formats, 'acme/agent', this.#agent)];
+    for (const [id, actor] of this.entities) {
+      results.push(yield* this.#runSteps(program, formats, `acme/agent/${id}`, actor));
+    }
     for (const { actor, kv } of results) actor.kv = kv;
     return results.reduce((sum, { steps }) => sum + steps, 0);
   }
 
   /** @param {Program} program @param {string} formats @param {string} receiver @param {Actor} actor */
-  #runSteps(program, formats, receiver, actor) {
+  *#runSteps(program, formats, receiver, actor) {
     let [kv, content] = [actor.kv, formats];
     for (let steps = 1; steps <= STEPS_MAX; steps++) {
       const request = message(content, 'request', { sender: 'node', receiver, contentType: MIGRATE_CONTENT_TYPE });
       const reaction = this.#reaction(request, kv, { isMigration: true });
-      reaction.run(program);
+      yield* reaction.run(program);
       const [reply] = reaction.sent;
       kv = reaction.kv;
       if (reply.performative === 'inform') return { actor, kv, steps };

@@ -1,11 +1,10 @@
 // One reaction on the fake node. It changes copies, which the node adopts if the reaction succeeds.
 
-import { promiseHooks } from 'node:v8';
-
 import { Denied, Quota } from '../src/errors.js';
 import { Message, YEAR_MS } from '../src/messages.js';
-import { agentOf, react, refusePromise } from '../src/program.js';
+import { agentOf, react } from '../src/program.js';
 import { encode, toBytes, wellFormed } from '../src/text.js';
+import { drive } from './driver.js';
 import { External } from './external.js';
 import { MESSAGES_MAX, SENT_BYTES_MAX, limitsOf } from './limits.js';
 import { checkKey, checkLimit, checkMessage, isDeletion, pageOf, sorted } from './limits.js';
@@ -13,26 +12,6 @@ import { copyOf } from './messages.js';
 import { Tasks } from './tasks.js';
 
 const ONLY_KEYS = 'a migration may change only keys';
-
-/**
- * Runs a reaction that fails if it creates a promise, as on a node. Each call of an `async` function creates one.
- * @param {() => Outgoing[]} run
- */
-function refusingPromises(run) {
-  /** @type {Promise<unknown>[]} */
-  const promises = [];
-  const stop = promiseHooks.onInit((promise) => {
-    promises.push(promise);
-    refusePromise();
-  });
-  try {
-    return run();
-  } finally {
-    stop();
-    // Node.js does run their jobs. The reaction has failed already, and their rejections would fail another test.
-    for (const promise of promises) promise.catch(() => {});
-  }
-}
 
 /**
  * @typedef {import('../src/host.js').Host} Host
@@ -85,11 +64,17 @@ export class Reaction {
     this.tasks = new Tasks(timeline, received, this, () => this.#countEffect());
   }
 
-  /** Calls the program and queues the messages that it returns. @param {import('../index.js').Program} program */
-  run(program) {
+  /**
+   * Calls the program and queues the messages that it returns.
+   * @param {import('../index.js').Program} program
+   * @returns {import('./driver.js').Steps<void>}
+   */
+  *run(program) {
     const received = new Message({ ...this.received, content: new Uint8Array(this.received.content) });
     try {
-      const answers = refusingPromises(() => react(agentOf(program), received, this));
+      const agent = agentOf(program);
+      /** @type {Outgoing[]} */
+      const answers = yield drive(this, () => react(agent, received));
       answers.forEach((answer) => this.#queue(answer));
     } finally {
       // A node ends the program at this limit, so catching the error does not help.

@@ -107,6 +107,10 @@ export class Tasks {
     return `https://node.invalid/promises/${this.#received.id}-${name}`;
   }
 
+  nowMs() {
+    return this.#timeline.nowMs;
+  }
+
   /** Throws if a wait would not have ended, even if the program has caught that exception. */
   checkProgress() {
     if (this.#stuck) throw this.#stuck;

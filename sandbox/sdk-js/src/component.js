@@ -1,6 +1,8 @@
 // The program that build.js compiles: connects the author's module to the imports and the export of the contract.
 
-import './globals.js';
+import './engine/globals.js';
+// bundle.js resolves this to engine/web.js, or to nothing if the program needs none of its globals.
+import 'caxton-web';
 
 import { ask } from 'caxton:agent/calls@0.1.0';
 import * as kv from 'caxton:agent/kv@0.1.0';
@@ -14,7 +16,7 @@ import { getEnvironment } from 'wasi:cli/environment@0.2.12';
 import { exit } from 'wasi:cli/exit@0.2.12';
 import { getStderr } from 'wasi:cli/stderr@0.2.12';
 
-// build.js resolves these: a program has each of the five interfaces only if it was built with its option.
+// bundle.js resolves these: a program has each of the five interfaces only if it was built with its option.
 import * as authority from 'caxton-authority';
 import * as http from 'caxton-http';
 import * as models from 'caxton-models';
@@ -22,9 +24,11 @@ import * as parts from 'caxton-parts';
 import * as tasks from 'caxton-tasks';
 import program, * as exported from 'caxton-program';
 
+import { endBuild, runJobs } from './engine/jobs.js';
 import { CallError, ContractError, Denied, FetchError, ModelError, errorOf } from './errors.js';
+import { locateScopes, newScope } from './host.js';
 import { Message } from './messages.js';
-import { agentOf, react } from './program.js';
+import { agentOf, finish, react } from './program.js';
 import { encode, wellFormed } from './text.js';
 
 // Each export is named, so that the bundler still drops the unused ones.
@@ -111,19 +115,32 @@ const node = {
     waitAny: optional('tasks', tasks.waitAny),
     cancel: optional('tasks', tasks.cancel),
     promiseUrl: optional('tasks', tasks.promiseUrl),
+    nowMs: Date.now,
   },
 };
 
-export const handler = {
+/** @type {import('./host.js').Scope | undefined} */
+let scope;
+locateScopes(() => scope);
+
+const handler = {
   /** @param {import('../index.js').Received} received */
   handleMessage(received) {
     try {
-      return react(agent, new Message(received), node);
+      endBuild();
+      const { loop } = (scope = newScope(node));
+      loop.start(() => react(agent, new Message(received)));
+      do runJobs();
+      while (!loop.outcome && loop.advance());
+      return finish(scope);
     } catch (exception) {
       if (exception instanceof ContractError) throw { tag: exception.tag, val: wellFormed(String(exception.message)) };
-      // `react` has reported it. If it left this function, the engine would add the lines of a panic of its own.
+      // `finish` has reported it. If it left this function, the engine would add the lines of a panic of its own.
       exit({ tag: 'err' });
       throw exception;
     }
   },
 };
+
+// bundle.js exports it.
+Object.assign(globalThis, { caxtonHandler: handler });

@@ -92,3 +92,8 @@ declare module 'caxton-program' {
   export const stateFormat: number | undefined;
   export const migrate: import('../index.js').Migrate | undefined;
 }
+
+// These only define globals.
+declare module 'caxton-web';
+declare module 'core-js/*';
+declare module 'web-streams-polyfill/polyfill';

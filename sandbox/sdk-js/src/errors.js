@@ -5,8 +5,7 @@ export class ContractError extends Error {
   /** @type {string} */
   tag = 'failed';
   get name() {
-    // A bundler renames a class whose name the program also uses.
-    return this.constructor.name.replace(/\$\d+$/, '');
+    return this.constructor.name;
   }
 }
 export class Denied extends ContractError {
@@ -39,6 +38,24 @@ export class CallError extends KindError {}
 export class FetchError extends KindError {}
 /** A prompt has no completion. */
 export class ModelError extends KindError {}
+
+/** Causes can form a cycle. */
+const CAUSES_MAX = 8;
+
+/**
+ * The error for a cancellation, if it is this one or one of its causes: libraries wrap the errors of `fetch`. By the text,
+ * because the error of a blocking call of a tool has no kind.
+ * @param {any} error
+ */
+export function cancellationIn(error) {
+  for (let depth = 0; depth < CAUSES_MAX && error instanceof Error; depth++, error = error.cause) {
+    if (error instanceof Failed && error.message.startsWith('cancelled: ')) return error;
+  }
+  return undefined;
+}
+
+/** @param {unknown} error */
+export const isCancelled = (error) => cancellationIn(error) !== undefined;
 
 const ALL = [Denied, NotFound, Quota, Invalid, Failed];
 

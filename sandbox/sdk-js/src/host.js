@@ -1,5 +1,6 @@
 // What a node offers to a program, and the host behind it: the node in a compiled program, `Node` of fake/ in tests.
 
+import { EventLoop } from './loop.js';
 import { DELETE_ENTITY_CONTENT_TYPE, Message, Outgoing, TOPIC_RECEIVER, checked, milliseconds } from './messages.js';
 import { nameOf, toBytes, toOptions, toText, withOnly } from './text.js';
 
@@ -33,6 +34,7 @@ import { nameOf, toBytes, toOptions, toText, withOnly } from './text.js';
  * @property {(ids: number[]) => [number, TaskEvent]} waitAny
  * @property {(id: number) => void} cancel
  * @property {(name: string) => string} promiseUrl
+ * @property {() => number} nowMs The clock of sleeps.
  *
  * @typedef {{ tag: 'ask', val: Outgoing }
  *   | { tag: 'fetch' | 'fetch-stream', val: import('./http.js').RawRequest }
@@ -79,43 +81,35 @@ import { nameOf, toBytes, toOptions, toText, withOnly } from './text.js';
 /** The most keys or timers that one call of the contract returns. */
 const PAGE = 1000;
 
+/** @typedef {{ host: Host, loop: EventLoop, isOver: boolean }} Scope One reaction. */
+
+/** @param {Host} host @returns {Scope} */
+export const newScope = (host) => ({ host, loop: new EventLoop(host.tasks), isOver: false });
+
+/** @type {() => Scope | undefined} */
+let findScope = () => undefined;
+
 /**
- * The current reactions. More than one only if a test delivers a message inside a reaction.
- * @type {{ host: Host, isOver: boolean }[]}
+ * Sets how the current reaction is found. A compiled program has one at a time, and a test can have several.
+ * @param {typeof findScope} find
  */
-const scopes = [];
+export function locateScopes(find) {
+  findScope = find;
+}
 
 /** Whether a message is being handled. */
-export const isReacting = () => scopes.length > 0;
+export const isReacting = () => findScope()?.isOver === false;
 
 /** The host of the current reaction. */
 export const current = () => currentScope().host;
 
 /** The current reaction, for a value that must not be used after it. */
 export function currentScope() {
-  const scope = scopes.at(-1);
-  if (scope) return scope;
+  const scope = findScope();
+  if (scope && !scope.isOver) return scope;
   throw new Error(
     "no message is being handled: call this inside the agent's function, and test it with `Node` of `caxton/fake`",
   );
-}
-
-/**
- * Runs one reaction with a host.
- * @template T
- * @param {Host} host
- * @param {() => T} run
- * @returns {T}
- */
-export function reacting(host, run) {
-  const scope = { host, isOver: false };
-  scopes.push(scope);
-  try {
-    return run();
-  } finally {
-    scope.isOver = true;
-    scopes.pop();
-  }
 }
 
 /** @param {Outgoing} message */

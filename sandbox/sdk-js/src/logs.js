@@ -183,13 +183,10 @@ function summaryOf(error, charsMax, framesMax) {
 function classesOf(error) {
   const names = [];
   for (let kind = error.constructor; kind?.prototype; kind = Object.getPrototypeOf(kind)) {
-    names.push(unbundled(kind.name));
+    names.push(kind.name);
   }
   return names;
 }
-
-/** The bundler adds a number to a name that exists twice. @param {string} name */
-const unbundled = (name) => name.replace(/\$\d+$/, '');
 
 /**
  * A line of a stack as `file:line in function`. Nothing for lines of the SDK and of the engine.
@@ -201,13 +198,13 @@ function frameOf(text) {
   /** @type {Sources | undefined} */
   const sources = /** @type {any} */ (globalThis).caxtonSources;
   const place = sources ? placeIn(sources, Number(line), Number(column)) : placeInNode(file, line);
-  return place ? [place + (name ? ` in ${unbundled(name)}` : '')] : [];
+  return place ? [place + (name && !name.startsWith('<') ? ` in ${name}` : '')] : [];
 }
 
 /**
- * What build.js appends to a bundle as the global `caxtonSources`: the names of the author's files, and for each line of the
- * bundle triples of a column, the number of a file and its line. The SDK's own lines have none.
- * @typedef {{ names: string[], lines: number[][] }} Sources
+ * What bundle.js appends to a bundle as the global `caxtonSources`: the names of the author's files, and for each line of the
+ * bundle triples of a column, the number of a file and its line, in base 36 between commas. The SDK's own files have no name.
+ * @typedef {{ names: string[], lines: string[] }} Sources
  */
 
 /**
@@ -217,10 +214,11 @@ function frameOf(text) {
  * @param {number} column
  */
 export function placeIn({ names, lines }, line, column) {
-  const found = lines[line - 1] ?? [];
+  const found = (lines[line - 1] ?? '').split(',').map((digits) => parseInt(digits, 36));
   let at = 0;
   while (found[at + 3] < column) at += 3;
-  return found.length > 0 ? `${names[found[at + 1]]}:${found[at + 2]}` : undefined;
+  const name = names[found[at + 1]];
+  return name ? `${name}:${found[at + 2]}` : undefined;
 }
 
 const SDK = import.meta.url?.replace(/src\/logs\.js$/, '');

@@ -217,7 +217,6 @@ export function outgoing(returned) {
   if (returned === undefined || returned === null) return [];
   const messages = Array.isArray(returned) ? returned : [returned];
   const wrong = messages.find((message) => !(message instanceof Outgoing));
-  if (wrong instanceof Promise) throw new TypeError('an agent cannot be `async`: it handles one message at a time');
   if (messages.some((message) => !(message instanceof Outgoing))) {
     throw new TypeError(`an agent returns messages such as \`message.reply(…)\`, not ${nameOf(wrong)}`);
   }

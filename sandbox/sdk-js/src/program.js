@@ -1,28 +1,13 @@
 // One reaction of an agent: to a health probe, a step of a migration, or any other message.
 
-import { ContractError, Failed } from './errors.js';
-import { isReacting, reacting } from './host.js';
+import { ContractError, Failed, cancellationIn } from './errors.js';
 import { describe } from './logs.js';
 import { HEALTH_CONTENT_TYPE, MIGRATE_CONTENT_TYPE, outgoing } from './messages.js';
 import { encode, nameOf, toText } from './text.js';
 
-/** The reason why a program has no asynchronous code. */
-export const NO_JOBS = 'the engine runs no promise jobs, so their writes and exceptions would be lost';
-
 /** The contract's limits for the format of keys and for the cursor of a migration. */
 const FORMAT_MAX = 2 ** 32 - 1;
 const CURSOR_BYTES_MAX = 1024;
-
-/**
- * The error for the first promise of the current reaction.
- * @type {TypeError | undefined}
- */
-let promiseError;
-
-/** Fails the current reaction when it returns. An exception here could be caught, or only reject the promise. */
-export function refusePromise() {
-  if (isReacting()) promiseError ??= new TypeError(`a reaction cannot use \`async\` or promises: ${NO_JOBS}`);
-}
 
 /**
  * The declarations of a program.
@@ -69,13 +54,12 @@ function handlerOf(program) {
 }
 
 /**
- * Runs one reaction: answers a health probe, passes a step of a migration to `migrate`, and any other message to the
- * handler. An exception that is no error of the contract is reported with its place, and thrown again.
+ * Begins one reaction: answers a health probe, passes a step of a migration to `migrate`, and any other message to the
+ * handler. Returns their result, which can be a promise.
  * @param {Agent} agent
  * @param {import('./messages.js').Message} message
- * @param {import('./host.js').Host} host
  */
-export function react(agent, message, host) {
+export function react(agent, message) {
   if (message.contentType === HEALTH_CONTENT_TYPE) {
     // A health message that is itself an answer gets none, or two agents would answer each other for ever.
     if (message.isAnswer) return [];
@@ -86,20 +70,26 @@ export function react(agent, message, host) {
   // SECURITY: only the node starts a migration. Another sender could run it again on migrated keys.
   const isMigration =
     message.sender === 'node' && message.performative === 'request' && message.contentType === MIGRATE_CONTENT_TYPE;
-  return reacting(host, () => {
-    const outer = promiseError;
-    promiseError = undefined;
-    try {
-      const answers = outgoing(isMigration ? migrateStep(agent, message) : handle(message));
-      if (promiseError) throw promiseError;
-      return answers;
-    } catch (exception) {
-      if (!(exception instanceof ContractError)) host.report(describe(exception));
-      throw exception;
-    } finally {
-      promiseError = outer;
-    }
-  });
+  return isMigration ? migrateStep(agent, message) : handle(message);
+}
+
+/**
+ * Ends a reaction whose loop has its outcome, and returns its messages. An exception that is no error of the contract is
+ * reported with its place, and thrown again.
+ * @param {import('./host.js').Scope} scope
+ */
+export function finish(scope) {
+  const { outcome = { error: new Error('the reaction waits for a promise that nothing can settle') } } = scope.loop;
+  scope.isOver = true;
+  try {
+    if ('error' in outcome) throw outcome.error;
+    return outgoing(outcome.value);
+  } catch (thrown) {
+    // A library's own error for a cancellation is no fault of the program, which the node would retry.
+    const exception = thrown instanceof ContractError ? thrown : (cancellationIn(thrown) ?? thrown);
+    if (!(exception instanceof ContractError)) scope.host.report(describe(exception));
+    throw exception;
+  }
 }
 
 /**
@@ -112,6 +102,11 @@ function migrateStep({ migrate }, request) {
   const { from, to } = JSON.parse(formats);
   if (!migrate) throw new Failed(`the program has no \`migrate\` to convert its keys from format ${from} to ${to}`);
   const next = migrate(from, lines.length > 0 ? lines.join('\n') : undefined);
+  return next instanceof Promise ? next.then((cursor) => stepReply(request, cursor)) : stepReply(request, next);
+}
+
+/** @param {import('./messages.js').Message} request @param {unknown} next The result of `migrate`. */
+function stepReply(request, next) {
   const options = { contentType: MIGRATE_CONTENT_TYPE };
   if (next === undefined || next === null) return request.reply('inform', '', options);
   const cursor = encode(toText(next, 'the cursor of `migrate`'));

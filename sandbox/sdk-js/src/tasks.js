@@ -1,6 +1,6 @@
 // Blocking handles over the host's `start` and `waitAny`. tasks.d.ts describes them.
 
-import { CallError, Failed, FetchError, ModelError, errorOf } from './errors.js';
+import { CallError, FetchError, ModelError, errorOf } from './errors.js';
 import { currentScope, dueAfter, dueAt, outgoingOf } from './host.js';
 import { HttpResponse, requestOf } from './http.js';
 import { Message } from './messages.js';
@@ -18,16 +18,15 @@ class Task {
   #convert;
   /** @type {{ value: T } | { error: Error } | undefined} */
   #outcome;
+  /** Exists once the task is awaited. @type {Promise<T> | undefined} */
+  #promise;
+  #onDone = () => {};
 
   /** @param {Work} work @param {(value: any) => T} convert Makes the result from the value of the last event. */
   constructor(work, convert) {
     this.#tag = work.tag;
     this.#convert = convert;
-    try {
-      this.#id = hostOf(this.#scope).start(work);
-    } catch (error) {
-      throw error instanceof CallError ? failureOf(work.tag, error) : error;
-    }
+    this.#id = start(this.#scope, work);
   }
 
   get isDone() {
@@ -43,16 +42,45 @@ class Task {
   cancel() {
     if (this.isDone || this.#scope.isOver) return;
     hostOf(this.#scope).cancel(this.#id);
-    this.#outcome = { error: failureOf(this.#tag, { kind: 'cancelled', reason: 'the program cancelled the task' }) };
+    this.#end({ tag: 'failed', val: { kind: 'cancelled', reason: 'the program cancelled the task' } });
+  }
+
+  /** @type {Promise<T>['then']} */
+  // oxlint-disable-next-line unicorn/no-thenable
+  then(onValue, onError) {
+    this.#promise ??= new Promise((resolve) => {
+      if (this.isDone) return resolve(undefined);
+      hostOf(this.#scope);
+      this.#onDone = () => resolve(undefined);
+      this.#scope.loop.watch(this.#id, (event) => this.#end(event));
+    }).then(() => this.wait());
+    return this.#promise.then(onValue, onError);
+  }
+
+  /** @type {Promise<T>['catch']} */
+  catch(onError) {
+    return this.then(undefined, onError);
+  }
+
+  /** @type {Promise<T>['finally']} */
+  finally(onEnd) {
+    return this.then().finally(onEnd);
+  }
+
+  /** @param {import('./host.js').TaskEvent} event */
+  #end({ tag, val }) {
+    this.#scope.loop.unwatch(this.#id);
+    this.#outcome = tag === 'failed' ? { error: failureOf(this.#tag, val) } : { value: this.#convert(val) };
+    this.#onDone();
   }
 
   /** Waits until one of these open tasks ends, and returns it. @param {Task<unknown>[]} tasks */
   static next(tasks) {
     const [host] = tasks.map((task) => hostOf(task.#scope));
     const ids = tasks.map((task) => task.#id);
-    const [id, { tag, val }] = host.waitAny([...new Set(ids)]);
+    const [id, event] = host.waitAny([...new Set(ids)]);
     const task = tasks[ids.indexOf(id)];
-    task.#outcome = tag === 'failed' ? { error: failureOf(task.#tag, val) } : { value: task.#convert(val) };
+    task.#end(event);
     return task;
   }
 }
@@ -72,7 +100,53 @@ class PromiseTask extends Task {
   }
 }
 
-/** @param {ReturnType<typeof currentScope>} scope */
+/** The texts of a completion as they arrive. */
+class AsyncStream {
+  #scope = currentScope();
+  /** Absent once the stream has ended. @type {number | undefined} */
+  #id;
+  /** @type {import('../index.js').Completion | undefined} */
+  #completion;
+
+  /** @param {import('./models.js').RawPrompt} prompt */
+  constructor(prompt) {
+    this.#id = start(this.#scope, { tag: 'complete-stream', val: prompt });
+  }
+
+  get completion() {
+    if (this.#completion) return this.#completion;
+    throw new Error('the stream has no completion: read all of its pieces first');
+  }
+
+  async *[Symbol.asyncIterator]() {
+    const [id, host, { loop }] = [this.#id, hostOf(this.#scope), this.#scope];
+    if (id === undefined) return;
+    this.#id = undefined;
+    try {
+      for (;;) {
+        /** @type {import('./host.js').TaskEvent} */
+        const { tag, val } = await new Promise((resolve) => loop.watch(id, resolve));
+        loop.unwatch(id);
+        if (tag === 'failed') throw failureOf('complete', val);
+        if (tag === 'completion') return void (this.#completion = completionOf(val));
+        yield /** @type {string} */ (val);
+      }
+    } finally {
+      if (!this.#completion && !this.#scope.isOver) host.cancel(id);
+    }
+  }
+}
+
+/** @param {import('./host.js').Scope} scope @param {Work} work */
+function start(scope, work) {
+  try {
+    return hostOf(scope).start(work);
+  } catch (error) {
+    throw error instanceof CallError ? failureOf(work.tag, error) : error;
+  }
+}
+
+/** @param {import('./host.js').Scope} scope */
 function hostOf(scope) {
   // INVARIANT: an id is used only in its reaction. In another one it may be that of another task.
   if (scope.isOver || scope !== currentScope()) throw new Error('the task belongs to another reaction');
@@ -82,7 +156,7 @@ function hostOf(scope) {
 /** The error that the blocking function throws. @param {Work['tag']} tag @param {{ kind: string, reason: string }} failure */
 function failureOf(tag, { kind, reason }) {
   if (tag === 'fetch') return new FetchError(kind, reason);
-  if (tag === 'complete') return new ModelError(kind, reason);
+  if (tag === 'complete' || tag === 'complete-stream') return new ModelError(kind, reason);
   if (tag === 'call-tool') {
     const error = errorOf({ tag: kind, val: reason }, CallError);
     if (error.tag === kind) return error;
@@ -100,6 +174,9 @@ export const fetch = (url, options) =>
 /** @type {typeof import('../tasks.js').complete} */
 export const complete = (model, prompt, options) =>
   new Task({ tag: 'complete', val: promptOf(model, prompt, options) }, completionOf);
+
+/** @type {typeof import('../tasks.js').stream} */
+export const stream = (model, prompt, options) => new AsyncStream(promptOf(model, prompt, options));
 
 /** @type {typeof import('../tasks.js').callTool} */
 export const callTool = (name, values = {}) =>
@@ -132,5 +209,8 @@ export function all(...tasks) {
   return tasks.map((task) => task.wait());
 }
 
-/** By the text, because the error of a blocking call of a tool has no kind. @param {unknown} error */
-export const isCancelled = (error) => error instanceof Failed && error.message.startsWith('cancelled: ');
+export { isCancelled } from './errors.js';
+
+export function beginCompensation() {
+  currentScope().loop.cancellation = undefined;
+}

@@ -72,6 +72,19 @@ function repaired(bytes) {
   return text + String.fromCodePoint(...codes);
 }
 
+/** The bytes of a buffer or a view, without a copy. @param {ArrayBuffer | ArrayBufferView} source @returns {Uint8Array} */
+export const viewOf = (source) =>
+  ArrayBuffer.isView(source)
+    ? new Uint8Array(source.buffer, source.byteOffset, source.byteLength)
+    : new Uint8Array(source);
+
+/** @param {Uint8Array[]} chunks */
+export function concat(chunks) {
+  const bytes = new Uint8Array(chunks.reduce((length, chunk) => length + chunk.length, 0));
+  chunks.reduce((at, chunk) => (bytes.set(chunk, at), at + chunk.length), 0);
+  return bytes;
+}
+
 /**
  * Content as bytes.
  * @param {unknown} content

@@ -90,7 +90,6 @@ test('misuse is reported with its cause', () => {
   assert.throws(() => kv.get('k'), /no message is being handled/);
   const deliver = (/** @type {any} */ program) => new Node().deliver(program, message());
   assert.throws(() => deliver(() => 'hello'), /message\.reply.*not string/);
-  assert.throws(() => deliver(async () => {}), /async/);
   assert.throws(() => deliver({}), /an agent is a function/);
   assert.throws(() => deliver(class Shop {}), /cannot be a class: export an instance/);
   assert.throws(
@@ -110,28 +109,6 @@ test('misuse is reported with its cause', () => {
     );
   }
   assert.throws(() => deliver(() => new Outgoing('inform', 'Billing')), /receiver/);
-});
-
-test('promise fails its reaction', () => {
-  async function record() {
-    await null;
-    kv.set('money', '5');
-  }
-  async function check() {
-    throw new Error('not valid');
-  }
-  for (const start of [record, check, () => Promise.resolve().then(record), () => Promise.reject(new Error('no'))]) {
-    const node = new Node();
-    const forgets = (/** @type {Message} */ received) => {
-      kv.set('asked', '1');
-      start();
-      return received.reply('inform', 'ok');
-    };
-    assert.throws(() => node.deliver(forgets, message()), /cannot use `async` or promises/);
-    assert.match(node.log[0], /^error: TypeError: .* at \S*program\.test\.js:\d+.* in forgets/);
-    assert.deepEqual([node.keys(), node.sent], [[], []]);
-    assert.equal(node.deliver((received) => received.reply('inform'), message()).length, 1);
-  }
 });
 
 /** The log of a reaction that may fail. @param {() => void} program */

@@ -2,15 +2,16 @@
 //
 // A program is a snapshot of the engine after the build, seed included: without this, `Math.random` would repeat after
 // each start. Its numbers come from the node instead, as do those of `crypto`.
-//
-// The engine runs promise jobs only during the build, and a program cannot start them. So a promise fails its reaction.
+
+/// <reference path="../contract.d.ts" />
 
 import { getRandomBytes } from 'wasi:random/random@0.2.12';
 
-import { isReacting } from './host.js';
-import { console } from './logs.js';
-import { refusePromise } from './program.js';
-import { decode, encode } from './text.js';
+import { isReacting } from '../host.js';
+import { console } from '../logs.js';
+import { TextDecoder, TextEncoder } from '../web/encoding.js';
+import { clearTimeout, setInterval, setTimeout } from '../web/timers.js';
+import { define } from './jobs.js';
 
 /** Bytes that one call to the node returns: 128 numbers. */
 const BUFFER_BYTES = 1024;
@@ -52,30 +53,8 @@ const crypto = {
   },
 };
 
-class TextEncoder {
-  encoding = 'utf-8';
-  encode(text = '') {
-    return encode(String(text));
-  }
-}
-
-class TextDecoder {
-  encoding = 'utf-8';
-  constructor(label = 'utf-8') {
-    if (!/^utf-?8$/i.test(label)) throw new RangeError(`unknown encoding \`${label}\`; expected utf-8`);
-  }
-  /** @param {ArrayBuffer | ArrayBufferView} [bytes] */
-  decode(bytes = new Uint8Array()) {
-    const view = ArrayBuffer.isView(bytes)
-      ? new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.byteLength)
-      : new Uint8Array(bytes);
-    return decode(view).replace(/^\ufeff/, '');
-  }
-}
-
-for (const [name, value] of Object.entries({ TextDecoder, TextEncoder, console, crypto })) {
-  if (!(name in globalThis)) Object.defineProperty(globalThis, name, { value, writable: true, configurable: true });
-}
+define({ TextDecoder, TextEncoder, console, crypto });
+define({ clearInterval: clearTimeout, clearTimeout, setInterval, setTimeout });
 
 // The engine subtracts the clock of the build from that of the instance, which begins at zero. This clock continues from
 // its last reading in the build.
@@ -91,26 +70,11 @@ function now() {
   return endOfBuild + (time - origin);
 }
 
-/** A function that fails the reaction that calls it. @template {Function} F @param {F} target @returns {F} */
-const refused = (target) =>
-  new Proxy(target, {
-    apply: (target, self, values) => (refusePromise(), Reflect.apply(target, self, values)),
-    construct: (target, values, kind) => (refusePromise(), Reflect.construct(target, values, kind)),
-  });
-
-// `catch` and `finally` call `then`, and the static functions of `Promise` call the constructor.
-Promise.prototype.then = refused(Promise.prototype.then);
-Promise.prototype.constructor = refused(Promise);
-
-Object.assign(globalThis, {
+define({
   performance: {
     now,
     get timeOrigin() {
       return Date.now() - now();
     },
   },
-  Promise: Promise.prototype.constructor,
-  queueMicrotask: refused(queueMicrotask),
-  // build.js inserts a call into each `async` function of a package.
-  caxtonRefusePromise: refusePromise,
 });
