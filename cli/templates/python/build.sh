@@ -1,9 +1,9 @@
 #!/bin/sh
-# Builds {{name}}.wasm: CPython with app.py, the SDK, and the imported packages of .venv, 18 MB.
+# Builds {{name}}.wasm: CPython with app.py, the SDK, and the imported packages of .venv.
 set -eu
 cd "$(dirname "$0")"
-# `connected-agent` adds the imports for `fetch`, `complete`, `stream` and `send_part`, and `durable-agent` also `tasks`.
-world=calling-agent
+# All imports of the contract. The agent's rights decide what it may do with them.
+world=durable-agent
 python=.venv/bin/python
 if [ ! -x $python ] && ! python3 -m venv .venv; then
   rm -rf .venv # Python leaves an incomplete one.
@@ -23,6 +23,10 @@ packages=$($python -c 'import sysconfig; print(sysconfig.get_path("purelib"))')
 # The SDK is imported first: it must see which generators of random numbers get a seed, and reseeds the others.
 entry=$(mktemp -d)
 trap 'rm -rf "$entry"' EXIT
-printf 'import caxton\nfrom app import Handler\n' >"$entry/caxton_entry.py"
+cat >"$entry/caxton_entry.py" <<'END'
+import caxton.libraries.program
+from app import Handler
+caxton.libraries.program.finish()
+END
 RUST_BACKTRACE=0 .venv/bin/componentize-py -d wit -w $world componentize -p . -p sdk -p "$packages" \
   -p "$entry" caxton_entry -o "{{name}}.wasm"

@@ -121,10 +121,6 @@ def test_misuse_is_reported_with_its_cause() -> None:
     with pytest.raises(TypeError, match=r"message\.reply"):
         Node().deliver(lambda received: "hello", message())  # type: ignore[arg-type, return-value]
 
-    async def later(_: Message) -> None: ...
-
-    with pytest.raises(TypeError, match="async"):
-        caxton.agent(later)  # type: ignore[type-var]
     for wrong, text in (
         (Outgoing("inform", "Billing"), "receiver"),
         (Outgoing("inform", "billing", conversation_id="thread"), "sub_conversation"),

@@ -16,6 +16,7 @@ program's memory may be discarded between two messages: store durable state in `
 - `host`: what a node offers to a program (`kv`, `send`, `find`, `ask`, timers, topics, secrets).
 - `http`, `mcp`, `models`: HTTP requests, tools and language models.
 - `tasks`: calls in parallel, sleeps and promises.
+- `event_loop`, `libraries`: `asyncio`, HTTP libraries and files in a program.
 - `logs`: the agent's log.
 - `authority`: narrowing and delegating the agent's authority.
 - `component`: the node that runs a compiled program. `fake` replaces it in tests.
@@ -44,6 +45,7 @@ from .host import (
     unsubscribe,
 )
 from .http import Headers, Response, fetch
+from .libraries import install as _adapt_libraries
 from .logs import log
 from .mcp import Tool, ToolResult, call_tool, tools
 from .messages import HEALTH_CONTENT_TYPE, Delivery, Message, Outgoing, Performative, sub_conversation
@@ -53,6 +55,7 @@ from .program import import_component as _import_component
 
 # In a build it must see how the importing module seeds its generators of random numbers.
 _import_component()
+_adapt_libraries()
 
 __all__ = [
     "HEALTH_CONTENT_TYPE",

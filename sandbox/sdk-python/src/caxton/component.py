@@ -7,6 +7,7 @@ import importlib
 import json
 import os
 import sys
+import time
 from collections.abc import Callable
 from typing import Any
 
@@ -17,6 +18,7 @@ from . import errors
 from .authority import Narrowing
 from .host import Due, Event, Timer, Work, time_of
 from .http import Headers, Request, Response
+from .libraries.program import prepare
 from .mcp import Tool
 from .messages import Delivery, Message, Outgoing, Performative, to_bytes, to_json, well_formed
 from .models import Completion, Prompt, ToolCall
@@ -48,6 +50,8 @@ for _module in ("_strptime", *(f"encodings.{name}" for name in _ENCODINGS.split(
     importlib.import_module(_module)
 
 _GENERATORS = UnseededGenerators()
+
+prepare()
 
 _ERRORS = {
     errors.Denied: types.AgentError_Denied,
@@ -82,7 +86,7 @@ def _handle(program: Instance, received: Any) -> list[Any]:
     except errors.Error as error:
         kind = next((made for kind, made in _ERRORS.items() if isinstance(error, kind)), types.AgentError_Failed)
         raise Err(kind(well_formed(str(error)))) from None
-    except (Exception, SystemExit):
+    except BaseException:
         # `react` has reported it. If it left this function, the runtime would add the lines of a panic of its own.
         os._exit(1)
     return [_outgoing(answer) for answer in answers]
@@ -178,6 +182,9 @@ class Tasks:
 
     def promise_url(self, name: str) -> str:
         return _call_with(errors.CallError, tasks.promise_url, name)
+
+    def now_ms(self) -> int:
+        return time.time_ns() // 1_000_000
 
 
 class Node:

@@ -4,6 +4,9 @@ An error that leaves the agent undoes the reaction. The sender receives `failure
 Any other exception is a fault of the program: it is logged, and a durable message is retried.
 """
 
+_CAUSES_MAX = 8
+"""Causes can form a cycle."""
+
 
 class Error(Exception):
     """An error of the contract. Raise one of its subclasses."""
@@ -57,6 +60,19 @@ class CallError(_KindError):
     After all others it has no effect: `cycle`, `too-deep`, `denied`, `not-accepted`, `unknown-receiver`, `stopped`,
     `busy`, `too-large`, `quota`, `invalid`, or the fault of the receiver, such as `agent-error` or `trap`.
     """
+
+
+def cancellation_in(error: BaseException | None) -> Failed | None:
+    """The error for a cancellation, if it is this one or one of its causes: libraries wrap the errors of requests."""
+    for _ in range(_CAUSES_MAX):
+        # By the text, because the error of a blocking call of a tool has no kind.
+        if type(error).__name__ == "CancelledError" and str(error).startswith("cancelled: "):
+            return CallError("cancelled", str(error).removeprefix("cancelled: "))
+        if isinstance(error, Failed) and str(error).startswith("cancelled: "):
+            return error
+        # A task group raises the errors of its tasks together.
+        error = error.exceptions[0] if isinstance(error, BaseExceptionGroup) else error and error.__cause__
+    return None
 
 
 class FetchError(_KindError):

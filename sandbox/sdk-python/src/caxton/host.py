@@ -5,7 +5,7 @@ In a compiled program the host is the node (`component`). In tests it is `fake.N
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any, Literal, Protocol, TypeVar, overload
 
@@ -22,6 +22,7 @@ from .messages import (
 
 if TYPE_CHECKING:
     from .authority import Narrowing
+    from .errors import CallError
     from .http import Request, Response
     from .mcp import Tool
     from .models import Completion, Prompt
@@ -94,6 +95,7 @@ class TasksHost(Protocol):
     def wait_any(self, ids: list[int]) -> tuple[int, Event]: ...
     def cancel(self, task_id: int) -> None: ...
     def promise_url(self, name: str) -> str: ...
+    def now_ms(self) -> int: ...
 
 
 class Host(Protocol):
@@ -128,6 +130,13 @@ class Scope:
 
     host: Host
     is_over: bool = False
+    listeners: dict[int, Callable[[Event], None]] = field(default_factory=dict)
+    """The tasks that coroutines await. The event loop removes a listener, and passes it the next event."""
+    places: dict[object, Any] = field(default_factory=dict)
+    """For each event loop, the semaphore of its HTTP requests."""
+    cancellation: "CallError | None" = None
+    """Set when the run's cancellation has reached a library's request or a timer. Further requests of libraries fail
+    with it, because libraries repeat failed requests, and the node would make those as a compensation."""
 
 
 _scopes: list[Scope] = []

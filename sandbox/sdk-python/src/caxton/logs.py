@@ -21,6 +21,8 @@ _CAUSE_CHARS_MAX = 200
 
 _SDK = os.path.dirname(__file__)
 _STANDARD_LIBRARY = os.path.dirname(traceback.__file__) + os.sep
+_HIDDEN = (_SDK, f"{_STANDARD_LIBRARY}asyncio{os.sep}", f"{_STANDARD_LIBRARY}contextlib.py")
+"""Sources whose frames say nothing about the place of a fault."""
 
 
 class Log(logging.Handler):
@@ -79,7 +81,7 @@ def describe(exception: BaseException) -> str:
 def _summary(exception: BaseException, chars_max: int, frames_max: int) -> str:
     """An exception without its cause: the innermost frames, and always the innermost frame of the project."""
     stack = reversed(traceback.extract_tb(exception.__traceback__))
-    frames = [frame for frame in stack if not frame.filename.startswith(_SDK)]
+    frames = [frame for frame in stack if not frame.filename.startswith(_HIDDEN)]
     place = ", called from ".join(map(_place, frames[:frames_max]))
     own = next((at for at, frame in enumerate(frames) if _is_in_project(frame.filename)), 0)
     if own >= frames_max:
@@ -103,4 +105,4 @@ def _is_in_project(path: str) -> bool:
 def _relative(path: str) -> str:
     """A source's path as its author knows it. In a component it starts with the number of a folder: `/0/app.py`."""
     first, _, rest = path.removeprefix("/").partition("/")
-    return rest if first.isdecimal() else os.path.relpath(path)
+    return rest if first.isdecimal() else os.path.relpath(path, "/" if sys.platform == "wasi" else None)

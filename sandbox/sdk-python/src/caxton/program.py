@@ -6,19 +6,19 @@ import inspect
 import json
 import random
 import sys
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from types import ModuleType
 from typing import Any, Protocol, TypeVar, overload
 from weakref import WeakValueDictionary
 
-from .errors import Error, Failed
+from .errors import Error, Failed, cancellation_in
 from .host import Host, reacting
 from .logs import describe
 from .messages import HEALTH_CONTENT_TYPE, MIGRATE_CONTENT_TYPE, Message, Outgoing, outgoing, to_text
 
 Returned = Outgoing | Iterable[Outgoing] | None
 
-Migrate = Callable[[int, str | None], str | None]
+Migrate = Callable[[int, str | None], str | Awaitable[str | None] | None]
 """One step of a migration: `migrate(from_format, cursor)`. It may change only keys, within the limits of one reaction.
 It returns `None` when it is done, or a cursor of 1 to 1,024 bytes, which the next step receives."""
 
@@ -30,11 +30,11 @@ _CURSOR_BYTES_MAX = 1_024
 class Agent(Protocol):
     """An agent as an object."""
 
-    def handle(self, message: Message) -> Returned:
+    def handle(self, message: Message) -> Returned | Awaitable[Returned]:
         """Handles one message. The returned messages are sent in order."""
 
 
-Program = Callable[[Message], Returned] | Agent | type[Agent]
+Program = Callable[[Message], Returned | Awaitable[Returned]] | Agent | type[Agent]
 P = TypeVar("P", bound=Program)
 
 
@@ -45,7 +45,8 @@ def agent(*, state_format: int | None = None, migrate: Migrate | None = None) ->
 def agent(
     program: P | None = None, *, state_format: int | None = None, migrate: Migrate | None = None
 ) -> P | Callable[[P], P]:
-    """Makes a function of one message, or a class with the method `handle`, the program of its module.
+    """Makes a function of one message, or a class with the method `handle`, the program of its module. Both
+    can be `async`.
 
     A class is instantiated when the first message arrives. It may keep what is cheap to lose.
 
@@ -56,8 +57,13 @@ def agent(
         return lambda decorated: agent(decorated, state_format=state_format, migrate=migrate)
     if not callable(program):
         raise TypeError("`agent` decorates a function or a class")
-    if inspect.iscoroutinefunction(getattr(program, "handle", program)):
-        raise TypeError("an agent cannot be `async`: it handles one message at a time")
+    if any(
+        map(
+            inspect.iscoroutinefunction,
+            (getattr(program, "handle", program), migrate or getattr(program, "migrate", None)),
+        )
+    ):
+        importlib.import_module(".event_loop", __package__)
 
     if state_format is not None:
         setattr(program, "state_format", state_format)
@@ -138,7 +144,16 @@ class Instance:
         # SECURITY: only the node starts a migration. Another sender could run it again on migrated keys.
         if (message.sender, message.performative, message.content_type) == ("node", "request", MIGRATE_CONTENT_TYPE):
             return _migrate_step(getattr(self._made, "migrate", None), message)
-        return getattr(self._made, "handle", self._made)(message)
+        return _result_of(getattr(self._made, "handle", self._made)(message))
+
+
+def _result_of(returned: Any) -> Any:
+    """Runs the coroutine of an `async` function."""
+    if not inspect.iscoroutine(returned):
+        return returned
+    from .event_loop import run
+
+    return run(returned)
 
 
 def _migrate_step(migrate: Migrate | None, request: Message) -> Outgoing:
@@ -150,7 +165,7 @@ def _migrate_step(migrate: Migrate | None, request: Message) -> Outgoing:
         raise Failed(
             f"the program has no `migrate` to convert its keys from format {formats['from']} to {formats['to']}"
         )
-    following = migrate(formats["from"], cursor or None)
+    following = _result_of(migrate(formats["from"], cursor or None))
     if following is None:
         return request.reply("inform", content_type=MIGRATE_CONTENT_TYPE)
     content = to_text(following, "the cursor of `migrate`").encode()
@@ -174,6 +189,11 @@ def react(instance: Instance, message: Message, host: Host) -> list[Outgoing]:
             return outgoing(instance(message))
         except Error:
             raise
-        except (Exception, SystemExit) as exception:
+        except KeyboardInterrupt:
+            raise
+        except BaseException as exception:
+            # A library's own error for a cancellation is no fault of the program, which the node would retry.
+            if cancellation := cancellation_in(exception):
+                raise cancellation from None
             host.report(describe(exception))
             raise

@@ -6,16 +6,16 @@ Each call has the arguments, the result and the errors of its blocking function.
 At most 256 tasks are open at a time, and 16 of them call servers, models or tools. The end of the reaction cancels all.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Generator, Iterable, Iterator, Mapping
 from datetime import datetime, timedelta
 from typing import Any, Generic, TypeVar, overload
 
-from .errors import BY_KIND, CallError, Error, Failed, FetchError, ModelError
+from .errors import BY_KIND, CallError, Error, FetchError, ModelError, cancellation_in
 from .host import Event, TasksHost, Work, current_scope, epoch_ms_of, outgoing_of
 from .http import HeaderFields, Response, request_of
 from .mcp import Tool, ToolResult, arguments_text, result_of
 from .messages import Delivery, Message, Outgoing, milliseconds, to_text
-from .models import Completion, Turn, prompt_of, turns_of
+from .models import Completion, Prompt, Turn, prompt_of, turns_of
 
 T = TypeVar("T")
 U = TypeVar("U")
@@ -24,7 +24,7 @@ T_co = TypeVar("T_co", covariant=True)
 
 
 class Task(Generic[T_co]):
-    """A call or wait that has started. It belongs to its reaction."""
+    """A call or wait that has started. It belongs to its reaction, and can be awaited."""
 
     _value: T_co
 
@@ -33,6 +33,7 @@ class Task(Generic[T_co]):
         self._error_of = error_of
         self._error: Error | None = None
         self._is_done = False
+        self._waiters: list[Any] = []
         try:
             self._id = self._host().start(work)
         except CallError as error:
@@ -44,9 +45,24 @@ class Task(Generic[T_co]):
         return self._is_done
 
     def wait(self) -> T_co:
-        """Waits for the result, or raises the failure. A later call gives the same."""
+        """Blocks until the result, or raises the failure. A later call gives the same."""
         first(self)
         return self._value
+
+    def __await__(self) -> Generator[Any, None, T_co]:
+        """As for a task of `asyncio`, cancelling the wait cancels this one."""
+        import asyncio
+
+        if not self._is_done:
+            self._host()
+            waiter = asyncio.get_running_loop().create_future()
+            self._waiters.append(waiter)
+            self._scope.listeners[self._id] = self._end
+            try:
+                yield from waiter
+            finally:
+                self.cancel()
+        return _checked(self)._value
 
     def cancel(self) -> None:
         """Makes the task fail as `cancelled`, unless it is done. A request that has left may still have its effect."""
@@ -67,6 +83,35 @@ class Task(Generic[T_co]):
         elif case == "tool-result":
             value = result_of(value)
         self._value, self._is_done = value, True
+        self._scope.listeners.pop(self._id, None)
+        for waiter in self._waiters:
+            if not waiter.done():
+                waiter.set_result(None)
+
+
+class AsyncStream:
+    """The texts of a completion, which `async for` reads once. After its end it has `completion`."""
+
+    completion: Completion
+
+    def __init__(self, prompt: Prompt) -> None:
+        self._task: Task[Completion] = Task(("complete-stream", prompt), ModelError)
+
+    async def __aiter__(self) -> AsyncIterator[str]:
+        from .event_loop import next_event
+
+        task = self._task
+        try:
+            while not task.is_done:
+                task._host()
+                event = await next_event(task._id)
+                if event[0] == "text":
+                    yield event[1]
+                else:
+                    task._end(event)
+            self.completion = _checked(task)._value
+        finally:
+            task.cancel()
 
 
 class Promise(Task[bytes]):
@@ -121,13 +166,26 @@ def complete(
     return Task(("complete", prompt_of(model, turns_of(system, prompt), tools, max_tokens, temperature)), ModelError)
 
 
+def stream(
+    model: str,
+    prompt: str | Iterable[Turn],
+    *,
+    system: str | None = None,
+    tools: Iterable[Tool] = (),
+    max_tokens: int | None = None,
+    temperature: float | None = None,
+) -> AsyncStream:
+    """Starts `caxton.stream`, for `async for`."""
+    return AsyncStream(prompt_of(model, turns_of(system, prompt), tools, max_tokens, temperature))
+
+
 def call_tool(name: str, arguments: Mapping[str, Any] | str | None = None) -> Task[ToolResult]:
     """Starts `caxton.call_tool`."""
     return Task(("call-tool", (to_text(name, "name"), arguments_text(arguments))), _tool_error)
 
 
 def sleep(delay: float | timedelta) -> Task[None]:
-    """Starts a sleep of `delay` seconds: `sleep(5).wait()`. Only a run may sleep longer than the limit `wait`."""
+    """Starts a sleep of `delay` seconds: `await sleep(5)`. Only a run may sleep longer than the limit `wait`."""
     return Task(("sleep", ("after-ms", milliseconds(delay))))
 
 
@@ -162,9 +220,14 @@ def all(*tasks: Task[Any]) -> tuple[Any, ...]:
 
 
 def is_cancelled(error: BaseException) -> bool:
-    """Whether a task or a blocking call failed because it or its run was cancelled. Later calls are made."""
-    # By the text, because the error of a blocking call of a tool has no kind.
-    return isinstance(error, Failed) and str(error).startswith("cancelled: ")
+    """Whether a call failed because it or its run was cancelled, also if a library has wrapped the error."""
+    return cancellation_in(error) is not None
+
+
+def begin_compensation() -> None:
+    """Lets HTTP libraries make requests again after one has failed as `cancelled`. Until then each fails, so that a
+    library's retry does not continue the run. The SDK's own calls are made without this."""
+    current_scope().cancellation = None
 
 
 def _successes(tasks: tuple[Task[T], ...]) -> Iterator[Task[T]]:

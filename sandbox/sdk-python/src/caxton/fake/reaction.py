@@ -1,5 +1,6 @@
 """One reaction on the fake node. It changes copies, which the node adopts if the reaction succeeds."""
 
+import asyncio
 import os
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
@@ -65,11 +66,15 @@ class Reaction:
 
     def run(self, program: Program) -> None:
         """Calls the program with a copy of the message, and queues the messages that it returns."""
+        # A test, or the reaction whose responder delivers this message, can have an event loop of its own.
+        outer_loop = asyncio._get_running_loop()
+        asyncio._set_running_loop(None)
         try:
             with patch.dict(os.environ, self._node.environment, clear=True):
                 for answer in react(Instance(program), replace(self._received), self):
                     self._queue(answer)
         finally:
+            asyncio._set_running_loop(outer_loop)
             # A node ends the program at this limit, so catching the error does not help.
             self._check_calls()
             self._draft.calls.check_divergence()

@@ -95,6 +95,9 @@ class Tasks:
         self._count()
         return f"https://node.invalid/promises/{self._received.id}-{name}"
 
+    def now_ms(self) -> int:
+        return self._node._now_ms
+
     def check_progress(self) -> None:
         """Raises if a wait would not have ended, even if the program has caught that exception."""
         if self._stuck:
