@@ -94,6 +94,8 @@ pub enum Lang {
     C,
     /// JavaScript
     Js,
+    /// TypeScript
+    Ts,
     /// Python
     Python,
 }

@@ -86,7 +86,7 @@ mod tests {
     #[test]
     fn projects_are_complete_and_never_overwrite_a_folder() {
         let home = tempfile::tempdir().unwrap();
-        for lang in [Lang::Rust, Lang::C, Lang::Js, Lang::Python] {
+        for lang in [Lang::Rust, Lang::C, Lang::Js, Lang::Ts, Lang::Python] {
             let folder = home.path().join(format!("deep/{lang:?}"));
             let written = write(&folder, "my-agent", lang).unwrap();
             assert!(written.contains(&"wit/agent.wit".to_owned()), "{lang:?}");

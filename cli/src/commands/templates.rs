@@ -41,6 +41,9 @@ const C: &[File] = template!("c":
     "handler.c", "test.c", "caxton.toml", "README.md", ".gitignore", "build.sh");
 const JS: &[File] = template!("js":
     "agent.js", "agent.test.js", "package.json", "caxton.toml", "README.md", ".gitignore", "build.sh");
+const TS: &[File] = template!("ts":
+    "agent.ts" from "agent.ts.template", "agent.test.ts", "package.json", "tsconfig.json", "README.md");
+const TS_FROM_JS: &[File] = template!("js": "caxton.toml", ".gitignore", "build.sh");
 const PYTHON: &[File] = template!("python":
     "app.py", "test_app.py", "pyproject.toml", "caxton.toml", "README.md", ".gitignore", "build.sh");
 
@@ -260,6 +263,7 @@ pub(super) fn files(lang: Lang) -> impl Iterator<Item = &'static File> {
         Lang::Rust => (RUST, RUST_SDK, RUST_LOCK),
         Lang::C => (C, C_SDK, C_OBJECTS),
         Lang::Js => (JS, JS_SDK, &[]),
+        Lang::Ts => (TS, JS_SDK, TS_FROM_JS),
         Lang::Python => (PYTHON, PYTHON_SDK, &[]),
     };
     template.iter().chain(CONTRACT).chain(sdk).chain(more)
@@ -318,7 +322,13 @@ mod tests {
     #[test]
     fn templates_include_every_file() {
         let templates = Path::new(env!("CARGO_MANIFEST_DIR")).join("templates");
-        for (folder, files) in [("rust", RUST), ("c", C), ("js", JS), ("python", PYTHON)] {
+        for (folder, files) in [
+            ("rust", RUST),
+            ("c", C),
+            ("js", JS),
+            ("ts", TS),
+            ("python", PYTHON),
+        ] {
             let here = on_disk(&templates.join(folder), &[]);
             assert_eq!(embedded(&[files], ""), here, "{folder}");
         }
