@@ -32,7 +32,8 @@ fn post(script: &str) -> Result<Request> {
 
 fn post_to(agent: &str, script: &str) -> Result<Request> {
     let message = SendMessage {
-        wait_ms: Some(90_000),
+        // The maximum, because it covers the whole stream. `EVENT_TIMEOUT` ends a test that hangs.
+        wait_ms: Some(600_000),
         ..durable(agent, "request", script)
     };
     let request = Request::new("POST".parse()?, paths::REPLY_STREAM).json(&message)?;
