@@ -253,6 +253,8 @@ def test_wrong_arguments_are_refused_before_any_request(refusing):
             (lambda: caxton.ask("echo", key="a"), "unknown option `key`"),
             (lambda: caxton.ask("echo", idempotency_key=""), "visible ASCII"),
             (lambda: caxton.ask("echo", idempotency_key="a", durable=False), "is durable"),
+            (lambda: caxton.ask("echo", idempotency_key=4711), "visible ASCII"),
+            (lambda: caxton.get_run(None), "expected an id"),
             (lambda: caxton.ask("echo", float("nan")), "JSON"),
             (lambda: caxton.ask("echo", timeout=0), "positive"),
             (lambda: caxton.stream("echo", after="1-1"), "needs the `idempotency_key`"),

@@ -87,8 +87,13 @@ export class Attempts {
   }
 
   timedOut(cause?: Error): Timeout {
-    const causes = new Set([...this.#errors.values()].map(({ message }) => `; ${message}`));
-    return new Timeout(`no result within ${this.timeout} ms${[...causes].join('')}`, cause && { cause });
+    const causes = [...this.#errors.values()].map(
+      (error) => `; ${error instanceof ApiError ? error.detail : error.message}`,
+    );
+    return new Timeout(
+      `no result within the timeout of ${this.timeout} ms${[...new Set(causes)].join('')}`,
+      cause && { cause },
+    );
   }
 
   /** Ends early, with an exception, if the call is aborted. */

@@ -40,8 +40,10 @@ export function httpsFetch(roots?: string[]): NonNullable<ClientOptions['fetch']
         clearTimeout(timer);
       };
       request.on('socket', (socket: Socket) => {
-        if (request.reusedSocket) connected();
-        else socket.once(isSecure ? 'secureConnect' : 'connect', connected);
+        if (request.reusedSocket) return connected();
+        socket.once(isSecure ? 'secureConnect' : 'connect', connected);
+        // A node refuses a large body before it has arrived. The write then fails after its request has ended.
+        socket.on('error', () => {});
       });
       request.on('error', (error: NodeJS.ErrnoException) => {
         clearTimeout(timer);

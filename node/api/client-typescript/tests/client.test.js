@@ -7,7 +7,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { inspect } from 'node:util';
 
-import { Client } from 'caxton-client';
+import { CaxtonError, Client } from 'caxton-client';
 
 const { CAXTON_API_KEY, CAXTON_CA_FILE, CAXTON_SERVER, TEST_CAXTON, TEST_PIDS, TEST_PROVIDERS, TEST_PROXY, TEST_TSC } =
   process.env;
@@ -66,6 +66,8 @@ test('content at the limit arrives, and a larger one is refused', async () => {
   const content = randomBytes((8 << 20) - 1024);
   assert.ok(content.equals((await caxton.ask('echo', content)).bytes));
   await assert.rejects(caxton.ask('echo', randomBytes((8 << 20) + 1024)), { status: 413 });
+  // The node closes the connection while this one is being written.
+  await assert.rejects(caxton.ask('echo', 'x'.repeat(20_000_000), { durable: false }), CaxtonError);
 });
 
 test('key is handled once, and refused for other content', async () => {

@@ -27,8 +27,8 @@ class Attempts:
     """The requests of one call."""
 
     def __init__(self, nodes: Nodes, timeout: float, *, is_repeatable: bool = True) -> None:
-        if not timeout > 0:
-            raise ValueError(f"timeout: expected a positive number of seconds, not {timeout}")
+        if not (isinstance(timeout, int | float) and timeout > 0):
+            raise ValueError(f"timeout: expected a positive number of seconds, not {timeout!r}")
         self.timeout = timeout
         self.may_have_arrived = False
         """Whether a failed request may have had its effect."""
@@ -88,8 +88,8 @@ class Attempts:
         return pause
 
     def timed_out(self) -> Timeout:
-        causes = "".join(f"; {error}" for error in dict.fromkeys(map(str, self._errors.values())))
-        return Timeout(f"no result within {self.timeout:g} s{causes}")
+        causes = (error.detail if isinstance(error, ApiError) else str(error) for error in self._errors.values())
+        return Timeout("; ".join([f"no result within the timeout of {self.timeout:g} s", *dict.fromkeys(causes)]))
 
     def _is_every_node_untrusted(self) -> bool:
         untrusted = [error for error in self._errors.values() if isinstance(error, NoResponse) and error.is_untrusted]

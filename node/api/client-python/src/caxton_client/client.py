@@ -231,7 +231,7 @@ class AsyncClient:
         key, is_durable = options.get("idempotency_key"), options.get("durable", True)
         if key is not None and not is_durable:
             raise ValueError("a message with an `idempotency_key` is durable")
-        if key is not None and not re.fullmatch(r"[!-~]{1,128}", key):
+        if key is not None and not (isinstance(key, str) and re.fullmatch(r"[!-~]{1,128}", key)):
             raise ValueError("idempotency_key: expected 1 to 128 visible ASCII characters")
         fields, content_type = encode_content(content)
         body = {
@@ -269,6 +269,6 @@ def _waiting(request: Request, seconds: float) -> Request:
 def _path(*segments: str) -> str:
     for segment in segments:
         # SECURITY: these would change the path, also when they are escaped.
-        if segment in ("", ".", ".."):
+        if not isinstance(segment, str) or segment in ("", ".", ".."):
             raise ValueError(f"expected an id or a name, not `{segment}`")
     return "/api/v1/" + "/".join(quote(segment, safe="") for segment in segments)
