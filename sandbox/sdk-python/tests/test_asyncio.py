@@ -137,6 +137,22 @@ def test_retry_of_a_library_does_not_continue_a_cancelled_run_and_a_compensation
     assert [request.url.removeprefix(URL) for request in node.fetched] == ["order", "undo"]
 
 
+def test_error_of_a_task_group_keeps_its_meaning():
+    async def fail(error):
+        async def task():
+            raise error
+
+        async with asyncio.TaskGroup() as group:
+            group.create_task(task())
+
+    node = Node()
+    with pytest.raises(Invalid):
+        result_of(node, lambda: fail(Invalid("no")))
+    with pytest.raises(ExceptionGroup):
+        result_of(node, lambda: fail(KeyError("inner")))
+    assert "caused by KeyError: 'inner' at " in node.log[0]
+
+
 def test_migration_can_be_async():
     async def migrate(_, cursor):
         return None if cursor else "next"

@@ -62,6 +62,11 @@ class CallError(_KindError):
     """
 
 
+def cause_of(error: BaseException) -> BaseException | None:
+    """A task group raises the errors of its tasks together. The first has ended the others."""
+    return error.exceptions[0] if isinstance(error, BaseExceptionGroup) else error.__cause__
+
+
 def cancellation_in(error: BaseException | None) -> Failed | None:
     """The error for a cancellation, if it is this one or one of its causes: libraries wrap the errors of requests."""
     for _ in range(_CAUSES_MAX):
@@ -70,8 +75,7 @@ def cancellation_in(error: BaseException | None) -> Failed | None:
             return CallError("cancelled", str(error).removeprefix("cancelled: "))
         if isinstance(error, Failed) and str(error).startswith("cancelled: "):
             return error
-        # A task group raises the errors of its tasks together.
-        error = error.exceptions[0] if isinstance(error, BaseExceptionGroup) else error and error.__cause__
+        error = error and cause_of(error)
     return None
 
 

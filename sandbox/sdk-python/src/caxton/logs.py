@@ -5,6 +5,7 @@ import os
 import sys
 import traceback
 
+from .errors import cause_of
 from .host import current, is_reacting
 from .messages import well_formed
 
@@ -72,8 +73,8 @@ log = Log()
 def describe(exception: BaseException) -> str:
     """An exception in one line: `KeyError: 'a' at app.py:12 in price, called from app.py:30 in order; caused by …`."""
     parts = [_summary(exception, _MESSAGE_CHARS_MAX, _FRAMES_MAX)]
-    while exception.__cause__ is not None and len(parts) <= _CAUSES_MAX:
-        exception = exception.__cause__
+    while (cause := cause_of(exception)) is not None and len(parts) <= _CAUSES_MAX:
+        exception = cause
         parts.append(_summary(exception, _CAUSE_CHARS_MAX, 1))
     return well_formed("; caused by ".join(parts))
 

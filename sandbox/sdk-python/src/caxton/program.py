@@ -174,6 +174,10 @@ def _migrate_step(migrate: Migrate | None, request: Message) -> Outgoing:
     return request.reply("agree", content, content_type=MIGRATE_CONTENT_TYPE)
 
 
+def _first_in(error: BaseException) -> BaseException:
+    return _first_in(error.exceptions[0]) if isinstance(error, BaseExceptionGroup) else error
+
+
 def react(instance: Instance, message: Message, host: Host) -> list[Outgoing]:
     """Runs one reaction: answers a health probe, and passes any other message to the agent.
 
@@ -195,5 +199,7 @@ def react(instance: Instance, message: Message, host: Host) -> list[Outgoing]:
             # A library's own error for a cancellation is no fault of the program, which the node would retry.
             if cancellation := cancellation_in(exception):
                 raise cancellation from None
+            if isinstance(exception, ExceptionGroup) and exception.split(Error)[1] is None:
+                raise _first_in(exception) from None
             host.report(describe(exception))
             raise

@@ -2,6 +2,7 @@
 
 import http
 import io
+from contextlib import suppress
 from types import ModuleType, SimpleNamespace
 from typing import Any
 
@@ -34,8 +35,8 @@ def adapt(requests: ModuleType) -> None:
         )
         # `requests` takes cookies from here.
         response._original_response = SimpleNamespace(msg=fields, close=body.close, isclosed=lambda: body.closed)
-        # The original waits until it has `amount` bytes, so a stream would not be live.
-        response.stream = lambda amount=65_536, **_: iter(lambda: response.read1(amount), b"")
+        # The original waits until it has `size` bytes, so a stream would not be live.
+        response.stream = lambda size=65_536, **options: iter(lambda: response.read1(size, **options), b"")
         return response
 
     def send(adapter: Any, request: Any, stream: bool = False, timeout: Any = None, **_: Any) -> Any:
@@ -45,6 +46,11 @@ def adapt(requests: ModuleType) -> None:
             try:
                 response = exchange(request, seconds)
             except FetchError as error:
+                if error.kind == "unreachable":
+                    with suppress(urllib3.exceptions.HTTPError):
+                        retries = retries.increment(error=urllib3.exceptions.ConnectTimeoutError(str(error)))
+                        retries.sleep()
+                        continue
                 kind = requests.ReadTimeout if error.kind == "no-reply" else requests.ConnectionError
                 raise kind(str(error), request=request) from error
             if not retries.is_retry(request.method, response.status, "retry-after" in response.headers):
