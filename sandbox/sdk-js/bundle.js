@@ -1,12 +1,14 @@
 // Joins an agent, the SDK and the imported packages into one module for QuickJS, or says why a package cannot run there.
 //
-// esbuild also removes types, and turns `async` functions into generators: see src/engine/jobs.js. A table of lines goes into
-// the module, so that exceptions name the author's lines.
+// esbuild also removes types, and lower.js turns `async` functions into generators. A table of lines goes into the
+// module, so that exceptions name the author's lines.
 
 import { existsSync, readFileSync, realpathSync } from 'node:fs';
 import { createRequire, isBuiltin } from 'node:module';
 import { dirname, join, relative, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
+
+import { lower } from './lower.js';
 
 export const SDK = dirname(realpathSync(fileURLToPath(import.meta.url)));
 
@@ -22,19 +24,14 @@ export const OPTIONAL = {
   tasks: 'src/no-external.js',
 };
 
-const POLYFILLS = /node_modules[\\/](core-js|web-streams-polyfill)[\\/]/;
+/** Sources that are not the author's, besides the SDK. */
+const ADDED = /node_modules[\\/](core-js|web-streams-polyfill)[\\/]|import:(caxton|wasi):|<stdin>/;
 
 /** The globals of src/engine/web.js. A match in a text or a property costs only the size of the polyfills. */
 const WEB_GLOBAL = new RegExp(
   '\\b(fetch|Request|Response|Headers|Blob|File|FormData|URL(SearchParams)?|Abort(Controller|Signal)|(Custom)?Event(Target)?|' +
     '(Readable|Writable|Transform|TextDecoder|TextEncoder)Stream|\\w+QueuingStrategy|DOMException|structuredClone|atob|btoa)\\b',
 );
-
-/**
- * After `return()`, esbuild's async generators answer each `await` with another `return()`, and so skip the rest of a
- * `finally` block. That is right only for the `await` of a `yield*`, which `[1]` marks.
- */
-const RESUME_AS_RETURN = /(?<=\(\s*)([\w$]+)===\s*"return"(?=\?\s*\1:\s*"next",\s*([\w$]+)\[1\])/g;
 
 const WAY_OUT = 'Use a package that runs in browsers, or run this code as a remote agent.';
 
@@ -74,14 +71,14 @@ export async function bundle(agent, imports) {
     if (imported) return { path: `caxton:agent/${imported}@0.1.0`, namespace: 'import' };
     return Object.hasOwn(own, path) ? { path: own[path] } : undefined;
   });
-  const { code, map } = await lower(root, joined.code);
+  const { code, map } = await lower(esbuildOf(root), joined.code);
   const sources = sourcesOf(JSON.parse(map), root);
-  // The imports share the first line with the code, so that no line moves.
-  const header = joined.imports
+  // An import takes effect first, wherever it stands. At the end it moves no line or column.
+  const imported = joined.imports
     .map((name, at) => `import * as caxtonImport${at} from ${JSON.stringify(name)};`)
     .join('');
   const footer = `await globalThis.caxtonLoading;\nexport const handler = globalThis.caxtonHandler;\n`;
-  return { code: `${header}${code}\nglobalThis.caxtonSources = ${JSON.stringify(sources)};\n${footer}`, sources };
+  return { code: `${code}\n${imported}\nglobalThis.caxtonSources = ${JSON.stringify(sources)};\n${footer}`, sources };
 }
 
 /** @param {string} root */
@@ -135,30 +132,6 @@ async function build(root, entry, redirect) {
   }
 }
 
-/**
- * The code without `async` functions, and short: QuickJS keeps the source of each function, and that of a nested one again.
- * @param {string} root
- * @param {string} code
- * @returns {Promise<{ code: string, map: string }>}
- */
-async function lower(root, code) {
-  const transform = (/** @type {string} */ text) =>
-    esbuildOf(root).transform(text, {
-      format: 'esm',
-      supported: { 'async-await': false, 'async-generator': false, 'for-await': false },
-      minify: true,
-      lineLimit: 1000,
-      sourcemap: 'external',
-      sourcesContent: false,
-      logLevel: 'silent',
-    });
-  // esbuild cannot convert an `await` outside functions. In a function, the whole source is kept twice more.
-  const result = await transform(code).catch(() =>
-    transform(`globalThis.caxtonLoading = (async () => {${code}\n})();`),
-  );
-  return { code: result.code.replace(RESUME_AS_RETURN, '$&&&$2[1]'), map: result.map };
-}
-
 /** @param {string} file */
 const packageOf = (file) => /.*node_modules[\\/]((?:@[^\\/]+[\\/])?[^\\/]+)/.exec(file)?.[1];
 
@@ -187,7 +160,7 @@ function explain({ text, location }) {
  */
 function sourcesOf(map, root) {
   const files = map.sources.map((source) => resolve(root, source));
-  const own = files.map((file) => relative(SDK, file).startsWith('..') && !POLYFILLS.test(file));
+  const own = files.map((file) => relative(SDK, file).startsWith('..') && !ADDED.test(file));
   let [source, line] = [0, 0];
   const lines = map.mappings.split(';').map((segments) => {
     let column = 0;

@@ -18,7 +18,7 @@
 // - src/logs.js: the agent's log, and the text of an exception in it.
 // - src/text.js: UTF-8.
 // - src/component.js, src/engine/: the node that runs a compiled program. fake/ replaces it in tests.
-// - build.js, bundle.js: the command `caxton-build`, which compiles an agent.
+// - build.js, bundle.js, lower.js: the command `caxton-build`, which compiles an agent.
 
 export { CallError, Denied, Failed, FetchError, Invalid, ModelError, NotFound, Quota } from './src/errors.js';
 export { ask, authority, deleteEntity, env, find, kv, send } from './src/host.js';

@@ -82,6 +82,10 @@ def requests_with(text):
         return json.load(response)
 
 
+def line_of(text):
+    return (HERE / "ts/agent.ts").read_text().partition(text)[0].count("\n") + 1
+
+
 @pytest.fixture
 def name():
     return uuid.uuid4().hex
@@ -94,6 +98,7 @@ RESULTS = {
         **dict.fromkeys(["openai", "openai-stream", "anthropic", "anthropic-stream"], "answer(NAME)"),
         **dict.fromkeys(["ai-tools", "ai-stream"], "answer(pen: 1.20)"),
         "zod": "true,false",
+        "collect": "2,4",
     },
     **dict.fromkeys(
         PYTHON, dict.fromkeys(["model", "model-stream", "model-async", "model-async-stream"], "answer(NAME)")
@@ -153,6 +158,7 @@ def test_cancelled_run_is_not_continued_by_the_retries_of_a_client(agent, name):
     ("agent", "case", "logged"),
     [
         (TYPESCRIPT, "denied", r"TypeError: fetch failed at agent\.ts:\d+.*caused by FetchError: denied"),
+        (TYPESCRIPT, "line", rf"TypeError: .*address.* at agent\.ts:{line_of('user.address')}\b"),
         (TYPESCRIPT, "stuck", r"nothing can settle"),
         (PYTHON[0], "denied", r"ConnectError: denied.* app\.py:\d+"),
         (PYTHON[0], "stuck", r"nothing can complete"),

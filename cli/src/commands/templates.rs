@@ -226,6 +226,7 @@ const JS_SDK: &[File] = copies!("sdk-js" => "sdk":
     "fake/topics.js",
     "index.d.ts",
     "index.js",
+    "lower.js",
     "package.json",
     "src/component.js",
     "src/contract.d.ts",

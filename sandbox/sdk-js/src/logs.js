@@ -157,10 +157,12 @@ function replacer() {
 export function describe(exception) {
   if (!(exception instanceof Error)) return `thrown: ${textOf(exception).slice(0, MESSAGE_CHARS_MAX)}`;
   const parts = [summaryOf(exception, MESSAGE_CHARS_MAX, FRAMES_MAX)];
-  let cause = exception.cause;
+  const causeOf = (/** @type {Error} */ error) =>
+    error.cause ?? (error instanceof AggregateError ? error.errors[0] : undefined);
+  let cause = causeOf(exception);
   while (cause instanceof Error && parts.length <= CAUSES_MAX) {
     parts.push(summaryOf(cause, CAUSE_CHARS_MAX, 1));
-    cause = cause.cause;
+    cause = causeOf(cause);
   }
   if (cause !== undefined && !(cause instanceof Error)) parts.push(textOf(cause).slice(0, CAUSE_CHARS_MAX));
   return parts.join('; caused by ');

@@ -5,6 +5,9 @@ import { describe } from './logs.js';
 import { HEALTH_CONTENT_TYPE, MIGRATE_CONTENT_TYPE, outgoing } from './messages.js';
 import { encode, nameOf, toText } from './text.js';
 
+const STUCK =
+  'the reaction waits for a promise that nothing can settle; one that a variable has kept from an earlier message never is';
+
 /** The contract's limits for the format of keys and for the cursor of a migration. */
 const FORMAT_MAX = 2 ** 32 - 1;
 const CURSOR_BYTES_MAX = 1024;
@@ -79,7 +82,7 @@ export function react(agent, message) {
  * @param {import('./host.js').Scope} scope
  */
 export function finish(scope) {
-  const { outcome = { error: new Error('the reaction waits for a promise that nothing can settle') } } = scope.loop;
+  const { outcome = { error: new Error(STUCK) } } = scope.loop;
   scope.isOver = true;
   try {
     if ('error' in outcome) throw outcome.error;

@@ -60,6 +60,12 @@ test('exception of a timer fails the reaction', async () => {
   await assert.rejects(resultOf(new Node(), run), /in a timer/);
 });
 
+test('log has the first error of `Promise.any`', async () => {
+  const node = new Node();
+  await assert.rejects(resultOf(node, () => Promise.any([Promise.reject(new RangeError('inner'))])));
+  assert.match(node.log[0], /AggregateError.*caused by RangeError: inner/);
+});
+
 test('long timer needs a run only if nothing else can end the wait', async () => {
   const node = new Node({ journal: true });
   node.onFetch(URL, 'ok');

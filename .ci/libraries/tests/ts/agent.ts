@@ -85,6 +85,13 @@ const CASES: Record<string, (base: string, name: string) => Promise<unknown>> = 
     }
   },
   denied: () => fetch('https://example.invalid/'),
+  collect: async () =>
+    (await (Array as any).fromAsync([1, Promise.resolve(2)], async (number: number) => number * 2)).join(),
+  async line() {
+    const user: any = await sleep(0);
+    const number = Math.random();
+    return user.address + number;
+  },
   stuck: () => new Promise(() => {}),
 };
 

@@ -55,6 +55,21 @@ const CASES = {
     for await (const number of count()) if (seen.push(number) === 2) break;
     return seen;
   },
+  async classes() {
+    class Base {
+      number = 1;
+      read() {
+        return this.number;
+      }
+    }
+    class Derived extends Base {
+      field = async () => super.read();
+      nested() {
+        return (async () => (await (async () => 0)()) + (await (async () => super.read())()))();
+      }
+    }
+    return [await new Derived().field(), await new Derived().nested()];
+  },
   async urls() {
     const url = new URL('../b c?x=1&y=ä#top', 'https://bücher.example:443/a/z');
     url.searchParams.append('z', 'a&b');

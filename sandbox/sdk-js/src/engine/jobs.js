@@ -1,6 +1,6 @@
 // The queue of promise jobs in a compiled program.
 //
-// QuickJS runs its own queue only during the build, and a program cannot start it. So bundle.js turns `async` functions into
+// QuickJS runs its own queue only during the build, and a program cannot start it. So lower.js turns `async` functions into
 // generators, and this module replaces the engine's `Promise` and `queueMicrotask`.
 
 import { currentScope, isReacting } from '../host.js';
@@ -55,5 +55,19 @@ define({
   queueMicrotask(/** @type {() => void} */ job) {
     // The build ends when the engine's own queue is empty.
     if (jobs.push(job) === 1 && isBuilding) queueInEngine(runJobs);
+  },
+});
+
+Object.defineProperty(Array, 'fromAsync', {
+  writable: true,
+  configurable: true,
+  /** That of the engine uses its own promises. @param {any} source @param {Function} [map] @param {unknown} [self] */
+  async value(source, map, self) {
+    /** @type {unknown[]} */
+    const values = [];
+    for await (const value of source[Symbol.asyncIterator] || source[Symbol.iterator] ? source : Array.from(source)) {
+      values.push(map ? await map.call(self, value, values.length) : value);
+    }
+    return values;
   },
 });
