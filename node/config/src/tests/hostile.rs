@@ -1,6 +1,6 @@
 //! Hostile files and variables: each is accepted or rejected quickly, without a panic.
 
-use std::{collections::BTreeMap, path::Path};
+use std::{collections::BTreeMap, fs, path::Path, time::Duration};
 
 use proptest::prelude::*;
 
@@ -17,6 +17,18 @@ fn read(text: String) -> Vec<String> {
     let mut problems: Vec<Problem> = Vec::new();
     File::read(Path::new("node.yaml"), text, &known_keys(), &mut problems);
     problems.iter().map(ToString::to_string).collect()
+}
+
+/// The processor time of this thread. Unlike the time on the clock, other tests do not add to it.
+fn cpu_time() -> Duration {
+    let stat = fs::read_to_string("/proc/thread-self/stat").unwrap();
+    // After the thread's name, fields 14 and 15 of proc_pid_stat(5), in hundredths of a second.
+    let fields = stat.rsplit_once(')').unwrap().1.split_whitespace();
+    let ticks = fields
+        .skip(11)
+        .take(2)
+        .map(|ticks| ticks.parse::<u64>().unwrap());
+    Duration::from_millis(10 * ticks.sum::<u64>())
 }
 
 proptest! {
@@ -55,10 +67,6 @@ proptest! {
 }
 
 #[test]
-#[expect(
-    clippy::disallowed_methods,
-    reason = "the test measures how long a hostile file takes"
-)]
 fn largest_hostile_files_are_checked_quickly() {
     let fill = |piece: &str| piece.repeat((1 << 20) / piece.len());
     let mut anchors = "a: &a [x]\n".to_owned();
@@ -91,10 +99,10 @@ fn largest_hostile_files_are_checked_quickly() {
         anchors,
         distinct,
     ] {
-        let start = std::time::Instant::now();
+        let start = cpu_time();
         read(text.clone());
-        let took = start.elapsed();
-        // Measured: tens of milliseconds. The bound leaves room for a machine that is busy.
+        let took = cpu_time().saturating_sub(start);
+        // A quadratic parser would take hours. The bound leaves room for the quick build.
         assert!(took.as_secs() < 10, "{took:?} for {:?}", text.get(..8));
     }
 }
