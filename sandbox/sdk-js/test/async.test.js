@@ -62,7 +62,9 @@ test('exception of a timer fails the reaction', async () => {
 
 test('log has the first error of `Promise.any`', async () => {
   const node = new Node();
-  await assert.rejects(resultOf(node, () => Promise.any([Promise.reject(new RangeError('inner'))])));
+  await assert.rejects(
+    resultOf(node, () => Promise.any(['inner', 'other'].map((text) => Promise.reject(new RangeError(text))))),
+  );
   assert.match(node.log[0], /AggregateError.*caused by RangeError: inner/);
 });
 

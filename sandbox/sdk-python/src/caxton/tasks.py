@@ -6,7 +6,14 @@ Each call has the arguments, the result and the errors of its blocking function.
 At most 256 tasks are open at a time, and 16 of them call servers, models or tools. The end of the reaction cancels all.
 """
 
-from collections.abc import AsyncIterator, Callable, Generator, Iterable, Iterator, Mapping
+from collections.abc import (
+    AsyncIterator,
+    Callable,
+    Generator,
+    Iterable,
+    Iterator,
+    Mapping,
+)
 from datetime import datetime, timedelta
 from typing import Any, Generic, TypeVar, overload
 
