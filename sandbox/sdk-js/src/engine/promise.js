@@ -1,7 +1,7 @@
 // `Promise` (ECMA-262, section 27.2) on the global `queueMicrotask`; jobs.js says why the engine's own cannot be used.
 //
 // Jobs run in the order of the standard. This is no polyfill of a library because every `await` passes through it, and
-// that of core-js takes several times as long in an interpreter.
+// that of core-js takes about twice as long in an interpreter.
 
 const [PENDING, FULFILLED, REJECTED] = [0, 1, 2];
 
