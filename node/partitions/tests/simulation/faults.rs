@@ -1,6 +1,11 @@
 //! Random mixtures of faults.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Mutex},
+    thread,
+    time::Duration,
+};
 
 use caxton_actors::ports::PartitionId;
 use caxton_history::History;
@@ -141,23 +146,36 @@ async fn run(seed: u64) -> (Vec<History>, usize) {
     (world.finish().await, moves)
 }
 
+/// Runs a seed and checks its histories. Returns the numbers of acknowledged messages and of moves.
+fn check(seed: u64) -> (usize, usize) {
+    let (histories, moves) = simulate(run(seed));
+    for history in &histories {
+        assert_eq!(history.violations(), []);
+        assert!(history.acknowledged() > 20, "the cluster has hardly worked");
+    }
+    (histories.iter().map(History::acknowledged).sum(), moves)
+}
+
 #[test]
 fn histories_under_random_faults_are_allowed() {
     let seeds = caxton_testing::rounds::seeds();
-    let (mut acknowledged, mut moves) = (0, 0);
-    for seed in seeds.clone() {
-        eprintln!("CAXTON_SEED={seed}");
-        let (histories, moved) = simulate(run(seed));
-        moves += moved;
-        for history in histories {
-            assert_eq!(history.violations(), [], "CAXTON_SEED={seed}");
-            assert!(
-                history.acknowledged() > 20,
-                "CAXTON_SEED={seed}: the cluster has hardly worked"
-            );
-            acknowledged += history.acknowledged();
+    let (remaining, totals) = (Mutex::new(seeds.clone()), Mutex::new((0, 0)));
+    let next = || locked(&remaining).next();
+    thread::scope(|scope| {
+        for _ in 0..thread::available_parallelism().unwrap().get() {
+            scope.spawn(|| {
+                while let Some(seed) = next() {
+                    // Each panic prints the name of its thread.
+                    let named = thread::Builder::new().name(format!("CAXTON_SEED={seed}"));
+                    let checked = named.spawn(move || check(seed)).unwrap().join();
+                    let (acknowledged, moves) = checked.expect("the seed above has failed");
+                    let mut totals = locked(&totals);
+                    *totals = (totals.0 + acknowledged, totals.1 + moves);
+                }
+            });
         }
-    }
+    });
+    let (acknowledged, moves) = totals.into_inner().unwrap();
     assert!(moves > 5 * seeds.clone().count(), "only {moves} moves");
     eprintln!(
         "{} seeds with {FAULTS} faults each: {acknowledged} messages acknowledged, {moves} agents moved, no violation",
