@@ -1,23 +1,15 @@
 //! `caxton bench` runs on any machine: each of its requests is answered, and each figure has its limit beside it. The
 //! figures themselves are not tested.
 
-use std::path::Path;
-
 use anyhow::{Context as _, Result, ensure};
 use caxton_cluster_tests::Home;
 use caxton_testing::rounds::few_or_all;
 
-use crate::BINARY;
-
-fn is_quick_build() -> bool {
-    Path::new(BINARY)
-        .parent()
-        .is_some_and(|folder| folder.ends_with("debug"))
-}
+use crate::{binary, is_quick_build};
 
 #[test]
 fn only_an_optimized_build_is_measured_unasked() -> Result<()> {
-    let measured = Home::new(BINARY)?.run(["bench", "authority", "--time", "100ms"])?;
+    let measured = Home::new(binary())?.run(["bench", "authority", "--time", "100ms"])?;
     if is_quick_build() {
         let refused = measured.expect(2)?;
         ensure!(
@@ -32,7 +24,7 @@ fn only_an_optimized_build_is_measured_unasked() -> Result<()> {
 
 #[test]
 fn benchmark_requests_are_all_answered() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let args = [
         "bench",
         "--time",
@@ -139,7 +131,7 @@ fn benchmark_requests_are_all_answered() -> Result<()> {
 
 #[test]
 fn unknown_benchmark_part_is_refused_with_the_known_ones() -> Result<()> {
-    let refused = Home::new(BINARY)?.run(["bench", "speed"])?.expect(2)?;
+    let refused = Home::new(binary())?.run(["bench", "speed"])?.expect(2)?;
     ensure!(refused.stderr.contains("throughput"), "{}", refused.stderr);
     Ok(())
 }

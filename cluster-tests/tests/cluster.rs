@@ -7,7 +7,7 @@ use caxton_cluster_tests::{CommandOutput, Home, NodeProcess, polls};
 use caxton_testing::needs;
 use serde_json::Value;
 
-use crate::BINARY;
+use crate::binary;
 
 fn name(node: &NodeProcess) -> Result<String> {
     let name = node.ready.get("name").and_then(Value::as_str);
@@ -69,7 +69,7 @@ fn healthy(home: &Home, context: &str) -> Result<CommandOutput> {
 
 #[test]
 fn local_nodes_join_by_address_and_keep_their_identity_after_a_kill() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let first = home.start_node(&[])?;
     let address = first.mesh_address()?;
     let second = home.start_node(&["--join", &address])?;
@@ -127,10 +127,10 @@ fn local_nodes_join_by_address_and_keep_their_identity_after_a_kill() -> Result<
 
 #[test]
 fn join_token_use_limit_is_enforced_and_refusals_give_the_reason() -> Result<()> {
-    let (home, elsewhere) = (Home::new(BINARY)?, Home::new(BINARY)?);
+    let (home, elsewhere) = (Home::new(binary())?, Home::new(binary())?);
     let first = home.start_node(&[])?;
     let address = first.mesh_address()?;
-    let foreign_home = Home::new(BINARY)?;
+    let foreign_home = Home::new(binary())?;
     let other = foreign_home.start_node(&[])?;
 
     let create = ["token", "create", "--join", "--ttl", "10m", "-q"];
@@ -216,7 +216,7 @@ fn join_token_use_limit_is_enforced_and_refusals_give_the_reason() -> Result<()>
 
 #[test]
 fn removed_member_is_refused_and_its_name_can_be_reused() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let first = home.start_node(&[])?;
     let address = first.mesh_address()?;
     let second = home.start_node(&["--join", &address])?;
@@ -263,7 +263,7 @@ fn removed_member_is_refused_and_its_name_can_be_reused() -> Result<()> {
 
 #[test]
 fn failed_start_does_not_join_and_leaves_the_join_token_valid() -> Result<()> {
-    let (home, elsewhere) = (Home::new(BINARY)?, Home::new(BINARY)?);
+    let (home, elsewhere) = (Home::new(binary())?, Home::new(binary())?);
     let first = home.start_node(&[])?;
     let address = first.mesh_address()?;
     let token = home.run(["token", "create", "--join", "-q"])?.expect(0)?;
@@ -318,10 +318,10 @@ fn failed_start_does_not_join_and_leaves_the_join_token_valid() -> Result<()> {
 #[test]
 fn node_with_a_full_disk_does_not_join() -> Result<()> {
     needs!(Mounts);
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let first = home.start_node(&[])?;
     let address = first.mesh_address()?;
-    let elsewhere = Home::new(BINARY)?;
+    let elsewhere = Home::new(binary())?;
     let data = elsewhere.path().join("data");
     fs::create_dir(&data)?;
     let data = data
@@ -346,7 +346,7 @@ fn node_with_a_full_disk_does_not_join() -> Result<()> {
 
 #[test]
 fn members_find_each_other_after_all_addresses_change() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let first = home.start_node(&["--mesh-listen", "127.0.0.1:0"])?;
     let join = ["--name", "node-2", "--mesh-listen", "127.0.0.1:0", "--join"];
     let second = home.start_node(&[&join[..], &[&first.mesh_address()?]].concat())?;
@@ -383,7 +383,7 @@ fn members_find_each_other_after_all_addresses_change() -> Result<()> {
 
 #[test]
 fn removed_member_rejoins_with_a_new_token_and_keeps_its_agents() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let first = home.start_node(&[])?;
     let address = first.mesh_address()?;
     let token = |name: &str| -> Result<String> {
@@ -442,7 +442,7 @@ fn removed_member_rejoins_with_a_new_token_and_keeps_its_agents() -> Result<()> 
 
 #[test]
 fn member_that_lost_its_renewed_certificate_returns_after_an_emergency_rotation() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let first = home.start_node(&[])?;
     let join = ["--join", &first.mesh_address()?];
     let second = home.start_node(&join)?;
@@ -471,7 +471,7 @@ fn member_that_lost_its_renewed_certificate_returns_after_an_emergency_rotation(
 
 #[test]
 fn drained_node_refuses_new_agents_and_keeps_existing_ones() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let node = home.start_node(&[])?;
     home.run(["agent", "deploy", "demo:echo"])?.expect(0)?;
     home.run(["cluster", "drain"])?.expect(0)?;
@@ -498,7 +498,7 @@ fn drained_node_refuses_new_agents_and_keeps_existing_ones() -> Result<()> {
 
 #[test]
 fn dev_up_starts_a_cluster_and_dev_down_stops_it() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let up = home.run(["dev", "up", "--nodes", "3"])?.expect(0)?;
     for node in ["node-1", "node-2", "node-3"] {
         ensure!(up.text().contains(node), "{}", up.text());
@@ -512,7 +512,7 @@ fn dev_up_starts_a_cluster_and_dev_down_stops_it() -> Result<()> {
 
 #[test]
 fn doctor_reports_plain_members_and_one_leaves_by_its_name() -> Result<()> {
-    let mut home = Home::new(BINARY)?;
+    let mut home = Home::new(binary())?;
     let key = home.path().join("data.key");
     fs::write(&key, "5a".repeat(32))?;
     fs::set_permissions(&key, std::os::unix::fs::PermissionsExt::from_mode(0o600))?;
@@ -532,9 +532,9 @@ fn doctor_reports_plain_members_and_one_leaves_by_its_name() -> Result<()> {
 #[test]
 fn joined_node_answers_to_its_host_name_and_its_local_freeze_degrades_the_cluster() -> Result<()> {
     needs!(Curl);
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let first = home.start_node(&[])?;
-    let elsewhere = Home::new(BINARY)?;
+    let elsewhere = Home::new(binary())?;
     let create = [
         "token",
         "create",

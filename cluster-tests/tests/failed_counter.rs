@@ -6,7 +6,7 @@ use std::{fs, process::Stdio};
 use anyhow::{Context as _, Result};
 use caxton_cluster_tests::Home;
 
-use crate::BINARY;
+use crate::binary;
 
 /// Retries with pauses so long that the sender of a failing message learns nothing in time.
 const SLOW_RETRIES: &str =
@@ -14,7 +14,7 @@ const SLOW_RETRIES: &str =
 
 #[test]
 fn job_is_completed_by_another_counter_when_one_is_removed() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let config = home.path().join("node.yaml");
     fs::write(&config, SLOW_RETRIES)?;
     let config = config.to_str().context("the path is UTF-8")?;

@@ -22,7 +22,7 @@ use futures_util::future::{join_all, join3};
 use serde_json::Value;
 use tokio::sync::watch::Sender;
 
-use crate::BINARY;
+use crate::binary;
 
 /// In every second round, the acknowledged messages and changes of an agent that the kill waits for. The other rounds can end
 /// before the first acknowledgement, and on a busy machine all of them would.
@@ -171,7 +171,7 @@ fn acknowledged_messages_survive_kills_and_are_handled_once() -> Result<()> {
     let (seed, kills) = (rounds::seed().unwrap_or(20_261_121), rounds::kills());
     println!("CAXTON_SEED={seed}");
     let mut random = Seeded(seed);
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;

@@ -10,7 +10,7 @@ use caxton_cluster_tests::{
 use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::BINARY;
+use crate::binary;
 
 const THIRD: &str = ".local/share/caxton/dev/node-3";
 
@@ -98,7 +98,7 @@ pub(crate) fn until_key_is_saved(data: &std::path::Path, key: &str) -> Result<()
 
 #[test]
 fn cluster_goes_on_without_its_founder_and_its_old_disk_revives_nothing() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let [first, second, third] = cluster(&home)?;
     let key = home.path().join("stolen.key");
     let key = key.to_str().context("a path that is not UTF-8")?;
@@ -170,7 +170,7 @@ fn cluster_goes_on_without_its_founder_and_its_old_disk_revives_nothing() -> Res
 
 #[test]
 fn destroyed_founder_is_replaced_under_its_name() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let [first, second, third] = cluster(&home)?;
     first.kill()?;
     fs::remove_dir_all(home.path().join(".local/share/caxton/dev/node-1"))?;
@@ -191,7 +191,7 @@ fn destroyed_founder_is_replaced_under_its_name() -> Result<()> {
 
 #[test]
 fn voter_that_missed_an_election_keeps_its_vote_and_a_change_outlasts_the_leader() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let [first, second, third] = cluster(&home)?;
     let address = second.mesh_address()?;
     let create = |context: &str, tenant: &str| -> Result<()> {
@@ -236,7 +236,7 @@ fn voter_that_missed_an_election_keeps_its_vote_and_a_change_outlasts_the_leader
 
 #[test]
 fn node_that_could_not_save_a_revocation_does_not_accept_the_key_after_a_crash() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let [first, second, third] = cluster(&home)?;
     let key = home.path().join("stolen.key");
     let key = key.to_str().context("a path that is not UTF-8")?;
@@ -278,7 +278,7 @@ fn node_that_could_not_save_a_revocation_does_not_accept_the_key_after_a_crash()
 
 #[test]
 fn removed_node_accepts_no_durable_messages() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let first = home.start_node(&[])?;
     let second = home.start_node(&["--join", &first.mesh_address()?])?;
     home.run(["agent", "deploy", "demo:echo", "--node", "node-2"])?
@@ -305,7 +305,7 @@ fn removed_node_accepts_no_durable_messages() -> Result<()> {
 
 #[test]
 fn check_of_a_backup_finds_damage_in_what_the_cluster_agrees_on() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     ensure!(home.start_node(&[])?.stop()?.success());
     let data = home.path().join(".local/share/caxton/dev/node-1");
     for name in ["control/group/snapshot", "pki/cluster.state"] {
@@ -326,7 +326,7 @@ fn check_of_a_backup_finds_damage_in_what_the_cluster_agrees_on() -> Result<()> 
 
 #[test]
 fn running_cluster_whose_revocation_lists_have_expired_renews_them() -> Result<()> {
-    let Some((home, shift)) = home_with_clock(BINARY)? else {
+    let Some((home, shift)) = home_with_clock(binary())? else {
         return Ok(());
     };
     let nodes = cluster(&home)?;
@@ -349,7 +349,7 @@ fn running_cluster_whose_revocation_lists_have_expired_renews_them() -> Result<(
 
 #[test]
 fn control_node_returns_after_one_start_with_a_clock_that_was_months_ahead() -> Result<()> {
-    let Some((home, shift)) = home_with_clock(BINARY)? else {
+    let Some((home, shift)) = home_with_clock(binary())? else {
         return Ok(());
     };
     let [first, second, third] = cluster(&home)?;
@@ -370,7 +370,7 @@ fn control_node_returns_after_one_start_with_a_clock_that_was_months_ahead() -> 
 
 #[test]
 fn member_that_was_off_during_a_rotation_renews_its_certificate() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let [_first, _second, third] = cluster(&home)?;
     let certificate = |member: &Value| member.get("certificate_expires_at").cloned();
     let show = ["cluster", "show", "node-3"];

@@ -16,5 +16,27 @@ mod remote_messages;
 mod restored_access;
 mod tidy;
 
-/// The binary under test.
-const BINARY: &str = env!("CARGO_BIN_EXE_caxton-under-test");
+use std::{env, path::Path, sync::LazyLock};
+
+/// The binary under test: the one that `CAXTON_TEST_BINARY` names, or the one that was built with the tests.
+#[expect(clippy::expect_used, reason = "no test can run without it")]
+fn binary() -> &'static str {
+    static BINARY: LazyLock<String> = LazyLock::new(|| {
+        let Some(named) = env::var_os("CAXTON_TEST_BINARY") else {
+            return env!("CARGO_BIN_EXE_caxton-under-test").to_owned();
+        };
+        // Tests start it from other folders.
+        let is_usable = |path: &String| Path::new(path).is_absolute() && Path::new(path).is_file();
+        (named.into_string().ok())
+            .filter(is_usable)
+            .expect("CAXTON_TEST_BINARY must be the absolute path of a file")
+    });
+    &BINARY
+}
+
+/// Whether the binary under test is unoptimized.
+fn is_quick_build() -> bool {
+    Path::new(binary())
+        .parent()
+        .is_some_and(|folder| folder.ends_with("debug"))
+}

@@ -5,7 +5,7 @@ use caxton_cluster_tests::Home;
 use caxton_testing::rounds::few_or_all;
 use std::{fs, path::Path, process::Command};
 
-use crate::BINARY;
+use crate::binary;
 
 const COUNTERS: [&str; 4] = ["counter-rust", "counter-c", "counter-js", "counter-python"];
 
@@ -81,7 +81,7 @@ fn every_agent_counts_words_of_any_language(home: &Home) -> Result<()> {
 
 #[test]
 fn word_counts_match_the_shell_and_every_hop_is_traced() -> Result<()> {
-    let home = Home::new(BINARY)?.with_slow_compiler();
+    let home = Home::new(binary())?.with_slow_compiler();
     let node = home.start_node(&["--ephemeral"])?;
     let mut deploy = vec!["agent", "deploy", "demo:dispatcher"];
     let demos: Vec<String> = COUNTERS.iter().map(|name| format!("demo:{name}")).collect();
@@ -155,7 +155,7 @@ fn word_counts_match_the_shell_and_every_hop_is_traced() -> Result<()> {
 #[test]
 fn demos_of_the_first_release_run_unchanged() -> Result<()> {
     let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("../sandbox/demos/wasm/released");
-    let home = Home::new(BINARY)?.with_slow_compiler();
+    let home = Home::new(binary())?.with_slow_compiler();
     let _node = home.start_node(&["--ephemeral"])?;
     // Python's interpreter takes longer to compile than all the others together.
     let counters = few_or_all(&COUNTERS[..3], &COUNTERS);
@@ -180,7 +180,7 @@ fn demos_of_the_first_release_run_unchanged() -> Result<()> {
 #[test]
 fn demo_counts_correctly_while_a_node_is_killed() -> Result<()> {
     let license = concat!(env!("CARGO_MANIFEST_DIR"), "/../LICENSE");
-    let demo = Home::new(BINARY)?
+    let demo = Home::new(binary())?
         .run(["demo", "--nodes", "3", license])?
         .expect(0)?;
     assert!(demo.stderr.contains("kill -9 node-3"), "{}", demo.stderr);

@@ -21,7 +21,7 @@ use caxton_cluster_tests::{
 use caxton_testing::needs;
 use tokio::time::Instant;
 
-use crate::BINARY;
+use crate::binary;
 
 const ALIVE: [&str; 3] = ["alive"; 3];
 
@@ -35,7 +35,7 @@ fn play(
         machines,
         steps,
     };
-    scenario.play(BINARY)?;
+    scenario.play(binary())?;
     Ok(())
 }
 
@@ -240,6 +240,6 @@ fn clock_jumps_are_tolerated_while_certificates_stay_valid() -> Result<()> {
 fn cluster_recovers_from_random_faults() -> Result<()> {
     let (mut seed, number) = Seed::from_environment(1);
     println!("CAXTON_SEED={number}");
-    Scenario::random(&mut seed, 3, 4).play(BINARY)?;
+    Scenario::random(&mut seed, 3, 4).play(binary())?;
     Ok(())
 }

@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use caxton_cluster_tests::{Home, NodeProcess};
 
 use crate::{
-    BINARY,
+    binary,
     lost_founder::{ask, cluster, eventually, leader, until_healthy, until_key_is_saved},
 };
 
@@ -102,7 +102,7 @@ fn restored_only_voter(home: &Home) -> Result<NodeProcess> {
 
 #[test]
 fn restored_only_voter_has_the_changes_of_its_member_before_its_first_request() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let _second = restored_only_voter(&home)?;
     let _first = start(&home, "node-1")?;
     for context in ["dev", "node-2"] {
@@ -113,7 +113,7 @@ fn restored_only_voter_has_the_changes_of_its_member_before_its_first_request() 
 
 #[test]
 fn member_that_returns_after_a_restore_brings_its_revocations() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     restored_only_voter(&home)?.kill()?;
     let _first = start(&home, "node-1")?;
     ensure!(home.log()?.contains("no member has answered"));
@@ -144,7 +144,7 @@ fn member_that_returns_after_a_restore_brings_its_revocations() -> Result<()> {
 
 #[test]
 fn intact_voter_and_two_restored_ones_keep_the_revocations_of_both_sides() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let [first, second, third] = cluster(&home)?;
     for key in ["stolen", "leaked"] {
         create_key(&home, "dev", key)?;
@@ -184,7 +184,7 @@ fn intact_voter_and_two_restored_ones_keep_the_revocations_of_both_sides() -> Re
 
 #[test]
 fn changes_of_an_old_copy_of_the_founder_are_void() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     ensure!(home.start_node(&[])?.stop()?.success());
     save(&home, "node-1")?;
     let nodes = cluster(&home)?;
@@ -210,7 +210,7 @@ fn changes_of_an_old_copy_of_the_founder_are_void() -> Result<()> {
 
 #[test]
 fn only_voter_without_its_log_keeps_keys_and_revocations() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let node = home.start_node(&[])?;
     for key in ["stolen", "valid"] {
         create_key(&home, "dev", key)?;

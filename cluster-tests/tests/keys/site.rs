@@ -12,7 +12,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use caxton_cluster_tests::{CommandOutput, Home, NodeProcess, polls};
 use caxton_testing::Need;
 
-use crate::{BINARY, node::shell};
+use crate::{binary, node::shell};
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Provider {
@@ -44,7 +44,7 @@ impl Drop for Site {
 
 impl Site {
     pub(super) fn new() -> Result<Self> {
-        let mut home = Home::new(BINARY)?;
+        let mut home = Home::new(binary())?;
         home.set(
             "CAXTON_CONFIG",
             home.path().join("node.yaml").display().to_string(),

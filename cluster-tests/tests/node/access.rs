@@ -19,7 +19,7 @@ use serde_json::Value;
 use tokio::time::{Instant, timeout};
 
 use crate::node::{
-    BINARY, node,
+    binary, node,
     permissions::callers::{call, with_key},
 };
 
@@ -271,7 +271,7 @@ fn listed_access(home: &Home) -> Result<Vec<Value>> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn access_state_survives_a_kill_and_a_restart() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let killed = home.start_node(&[])?;
     let ann = operator_with(&home, "ann", &["viewer", "operator@acme"])?;
     operator_with(&home, "bob", &["administrator"])?;

@@ -18,7 +18,7 @@ use caxton_cluster_tests::{
 use caxton_testing::needs;
 use serde_json::Value;
 
-use crate::node::BINARY;
+use crate::node::binary;
 
 /// Size of the disk that the test fills.
 const DISK_KIB: usize = 256;
@@ -53,7 +53,7 @@ fn verify(home: &Home, folder: &str, key: &Path, more: &[&str]) -> Result<Comman
 
 #[test]
 fn audit_log_records_operations_and_refusals_and_verifies_offline() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let node = home.start_node(&[])?;
     home.run(["agent", "deploy", "demo:ping"])?.expect(0)?;
     home.run(["agent", "list"])?.expect(0)?;
@@ -140,7 +140,7 @@ fn audit_log_records_operations_and_refusals_and_verifies_offline() -> Result<()
 /// permit the mount.
 fn on_a_small_disk() -> Result<Option<(Home, PathBuf)>> {
     needs!(Mounts);
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let data = home.path().join("data");
     let folder = data.join("audit");
     fs::create_dir_all(&folder)?;
@@ -254,7 +254,7 @@ async fn operations_are_refused_while_the_audit_log_cannot_be_written() -> Resul
 
 #[test]
 fn audit_log_records_changes_but_not_operations_without_effect() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let node = home.start_node(&[])?;
     for words in [
         &["agent", "deploy", "demo:ping"][..],

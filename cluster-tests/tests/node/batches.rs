@@ -13,7 +13,7 @@ use caxton_cluster_tests::{
 };
 
 use crate::node::{
-    BINARY,
+    binary,
     shell::{succeed, three_nodes},
     stored_node,
 };
@@ -107,7 +107,7 @@ async fn each_message_of_a_batch_has_its_own_result_key_and_audit_event() -> Res
 
 #[tokio::test(flavor = "multi_thread")]
 async fn batch_is_limited_by_its_messages_and_by_the_size_of_their_replies() -> Result<()> {
-    let mut home = Home::new(BINARY)?;
+    let mut home = Home::new(binary())?;
     home.set("CAXTON_API_LIMITS_MESSAGES_PER_SECOND", "20");
     home.set("CAXTON_API_BODY_BYTES_MAX", "32MiB");
     let _node = home.start_node(&["--ephemeral"])?;
@@ -139,7 +139,7 @@ async fn batch_is_limited_by_its_messages_and_by_the_size_of_their_replies() -> 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn batch_keeps_the_order_of_a_conversation_and_names_the_leader() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let _nodes = three_nodes(&home)?;
     let operator = |context| {
         anyhow::Ok(Operator {

@@ -7,7 +7,7 @@ use caxton_cluster_tests::{
 };
 
 use crate::node::{
-    BINARY,
+    binary,
     forwarding::{Cluster, cluster},
     node,
     shell::{run, succeed},
@@ -74,7 +74,7 @@ async fn check_calls(operator: &Operator) -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn programs_ask_each_other_in_the_node_and_in_workers() -> Result<()> {
     for isolation in ["none", "process"] {
-        let mut home = Home::new(BINARY)?;
+        let mut home = Home::new(binary())?;
         if isolation == "process" {
             home.set("CAXTON_ISOLATION", isolation);
         }

@@ -227,7 +227,7 @@ async fn certificates_of_nodes_and_foreign_cas_authenticate_no_operator() -> Res
 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_can_refuse_all_classical_certificates() -> Result<()> {
-    let mut home = Home::new(crate::node::BINARY)?;
+    let mut home = Home::new(crate::node::binary())?;
     home.set("CAXTON_API_CLASSICAL_CERTIFICATES", "false");
     let _node = home.start_node(&["--ephemeral"])?;
     let client = home.client()?;

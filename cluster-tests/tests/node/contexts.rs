@@ -10,7 +10,7 @@ use caxton_api::{
 use caxton_cli::client::{Client, Request};
 use caxton_cluster_tests::{Home, operator::until};
 
-use crate::node::BINARY;
+use crate::node::binary;
 
 /// Starts a rotation and waits until the node has a certificate of the newest CA.
 async fn rotate(client: &Client, kind: RotationKind) -> Result<()> {
@@ -30,7 +30,7 @@ async fn rotate(client: &Client, kind: RotationKind) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn context_trusts_the_new_root_after_a_rotation() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let _node = home.start_node(&["--mesh-listen", "127.0.0.1:0"])?;
     let file = home.path().join(".config/caxton/contexts/dev.yaml");
     let before = fs::read_to_string(&file)?;
@@ -64,7 +64,7 @@ async fn context_trusts_the_new_root_after_a_rotation() -> Result<()> {
 
 #[test]
 fn context_trusts_its_node_at_any_loopback_address() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let args = ["--mesh-listen", "127.0.0.1:0", "--listen"];
     let first = home.start_node_with(&[&args[..], &["127.0.0.2:0"]].concat())?;
     home.run(["whoami"])?.expect(0)?;
@@ -77,7 +77,7 @@ fn context_trusts_its_node_at_any_loopback_address() -> Result<()> {
 
 #[test]
 fn cluster_init_creates_a_context_that_works_once_the_node_runs() -> Result<()> {
-    let mut home = Home::new(BINARY)?;
+    let mut home = Home::new(binary())?;
     let (data, phrase) = (home.path().join("data"), home.path().join("phrase"));
     fs::write(&phrase, "correct horse battery staple\n")?;
     rustix::fs::chmod(&phrase, rustix::fs::Mode::from_raw_mode(0o600))?;

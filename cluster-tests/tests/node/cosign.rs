@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result, ensure};
 use caxton_cluster_tests::{Home, operator::until};
 use serde_json::Value;
 
-use crate::node::BINARY;
+use crate::node::binary;
 
 fn field<'a>(value: &'a Value, name: &str) -> &'a str {
     value.get(name).and_then(Value::as_str).unwrap_or_default()
@@ -70,7 +70,7 @@ fn key_file(home: &Home, name: &str, key: &str) -> Result<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rolled_back_audit_log_is_not_cosigned_and_is_reported() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let first = home.start_node(&[])?;
     let address = first.mesh_address()?;
     let join = ["--join", &address];

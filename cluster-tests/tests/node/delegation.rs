@@ -13,7 +13,7 @@ use caxton_cluster_tests::{
 };
 
 use crate::node::{
-    BINARY, node,
+    binary, node,
     revocations::{token_of, wait_for_message},
 };
 
@@ -142,7 +142,7 @@ async fn revoking_a_token_stops_messages_sent_on_behalf_of_its_agent() -> Result
 
 #[tokio::test(flavor = "multi_thread")]
 async fn delegated_rights_survive_a_node_restart_with_their_message() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let node = home.start_node(&[])?;
     let operator = Operator {
         client: home.client()?,

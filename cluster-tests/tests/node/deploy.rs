@@ -19,7 +19,7 @@ use caxton_cluster_tests::{
 use futures_util::future::{join, join_all};
 
 use crate::node::{
-    BINARY, node,
+    binary, node,
     shell::{succeed, three_nodes},
 };
 
@@ -195,7 +195,7 @@ async fn dry_run_and_version_mismatch_change_nothing() -> Result<()> {
 
 #[test]
 fn first_deployments_of_a_program_share_its_compilation() -> Result<()> {
-    let mut home = Home::new(BINARY)?;
+    let mut home = Home::new(binary())?;
     home.set("CAXTON_COMPILE_QUEUE_MAX", "0");
     home.set("CAXTON_SECURITY_REQUIRE_SIGNED_DEPLOYMENT", "false");
     let _nodes = three_nodes(&home)?;

@@ -5,13 +5,13 @@ use caxton_cluster_tests::{Home, guest::exception};
 use caxton_testing::needs;
 
 use crate::node::{
-    BINARY, node,
+    binary, node,
     shell::{run, succeed, three_nodes},
 };
 
 #[test]
 fn doctor_reports_the_findings_of_every_member() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let _nodes = three_nodes(&home)?;
     let passed = succeed(
         &home,
@@ -93,7 +93,7 @@ fn debug_bundle_lists_its_files_and_contains_no_secrets_or_contents() -> Result<
 #[test]
 fn debug_bundle_is_written_without_a_node() -> Result<()> {
     needs!(Gzip, Tar);
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let listed = succeed(
         &home,
         "caxton debug bundle --out all.tar.gz && tar -tzf all.tar.gz",

@@ -9,7 +9,7 @@ use caxton_cluster_tests::{
 use caxton_testing::needs;
 
 use crate::node::{
-    BINARY, node,
+    binary, node,
     shell::{Terminal, run, succeed, three_nodes},
 };
 
@@ -25,7 +25,7 @@ const STATE: &str = "caxton agent list --jq '.items[] | [.name, .state, .version
 
 #[test]
 fn dry_runs_report_their_effect_and_change_nothing() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let _nodes = three_nodes(&home)?;
     std::fs::write(
         home.path().join("billing.wasm"),
@@ -94,7 +94,7 @@ fn dry_runs_report_their_effect_and_change_nothing() -> Result<()> {
 
 #[test]
 fn trace_only_shows_the_path_and_delivers_nothing() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let _nodes = three_nodes(&home)?;
     succeed(&home, "caxton agent deploy demo:echo --node node-2")?;
     let counters = || {
@@ -148,7 +148,7 @@ fn prompts_state_the_consequence_and_need_the_name() -> Result<()> {
 
 #[test]
 fn dry_run_of_a_new_agent_is_refused_without_a_majority() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let [first, _second, third] = three_nodes(&home)?;
     let plan = "caxton --context node-2 agent deploy demo:echo --dry-run";
     run(&home, plan)?.expect(8)?;

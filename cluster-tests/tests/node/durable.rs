@@ -15,7 +15,7 @@ use caxton_cluster_tests::{
     operator::{Operator, durable, message, until},
 };
 
-use crate::node::{BINARY, node, stored_node};
+use crate::node::{binary, node, stored_node};
 
 const AGENT: &str = "journal";
 
@@ -181,7 +181,7 @@ async fn deploy_scripted(operator: &Operator, agent: &str, actions: &[Action<'_>
 
 #[tokio::test(flavor = "multi_thread")]
 async fn durable_message_waits_while_the_clock_is_before_the_token_of_its_agent() -> Result<()> {
-    let Some((home, shift)) = home_with_clock(BINARY)? else {
+    let Some((home, shift)) = home_with_clock(binary())? else {
         return Ok(());
     };
     let _node = home.start_node(&[])?;
@@ -209,7 +209,7 @@ async fn durable_message_waits_while_the_clock_is_before_the_token_of_its_agent(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn agent_that_was_deployed_with_a_clock_that_was_ahead_sends_after_a_restart() -> Result<()> {
-    let Some((home, shift)) = home_with_clock(BINARY)? else {
+    let Some((home, shift)) = home_with_clock(binary())? else {
         return Ok(());
     };
     let node = home.start_node(&[])?;

@@ -10,7 +10,7 @@ use caxton_cluster_tests::{
 };
 use caxton_testing::needs;
 
-use crate::node::{BINARY, shell};
+use crate::node::{binary, shell};
 
 /// A part of the content of messages, and so of keys, dead letters and traces.
 const CONTENT: &str = "canary-content-52c7e1";
@@ -134,7 +134,7 @@ pub(super) fn data_of(node: &NodeProcess) -> Result<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn canaries_of_a_cluster_are_in_no_file_after_its_migration() -> Result<()> {
-    let mut home = Home::new(BINARY)?;
+    let mut home = Home::new(binary())?;
     let nodes = shell::three_nodes(&home)?;
     plant(&home).await?;
     let mut places = Vec::new();
@@ -208,7 +208,7 @@ async fn canaries_of_a_cluster_are_in_no_file_after_its_migration() -> Result<()
 async fn canaries_are_not_in_the_image_of_a_disk() -> Result<()> {
     needs!(MkfsExt4, Mounts, LoopDevices);
     for is_encrypted in [true, false] {
-        let mut home = Home::new(BINARY)?;
+        let mut home = Home::new(binary())?;
         if is_encrypted {
             home.set("CAXTON_ENCRYPTION_KEY_FILE", key(&home, 'a')?);
         }
@@ -247,7 +247,7 @@ async fn canaries_are_not_in_the_image_of_a_disk() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kills_during_migration_and_rotation_lose_nothing() -> Result<()> {
-    let mut home = Home::new(BINARY)?;
+    let mut home = Home::new(binary())?;
     let mut node = home.start_node(&[])?;
     let data = data_of(&node)?;
     operator(&home)?.run("tally", "demo:tally").await?;
@@ -284,7 +284,7 @@ async fn kills_during_migration_and_rotation_lose_nothing() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn encrypted_folder_needs_its_key_and_the_key_can_be_replaced() -> Result<()> {
-    let mut home = Home::new(BINARY)?;
+    let mut home = Home::new(binary())?;
     let (old, new) = (key(&home, 'a')?, key(&home, 'b')?);
     let config = home.path().join("node.yaml");
     home.set("CAXTON_CONFIG", config.display().to_string());
@@ -361,7 +361,7 @@ async fn encrypted_folder_needs_its_key_and_the_key_can_be_replaced() -> Result<
 
 #[test]
 fn unusable_key_and_damaged_private_keys_are_found_before_a_start() -> Result<()> {
-    let mut home = Home::new(BINARY)?;
+    let mut home = Home::new(binary())?;
     let key = key(&home, 'a')?;
     for (file, cause) in [
         ("absent.key", "No such file"),
@@ -415,7 +415,7 @@ fn encrypted_node_writes_no_core_dump() -> Result<()> {
         r#"ulimit -S -c "$(ulimit -H -c)" && exec "$@""#,
         "sh",
     ];
-    let mut home = Home::new(BINARY)?.with_wrapper(raise.map(str::to_owned).into());
+    let mut home = Home::new(binary())?.with_wrapper(raise.map(str::to_owned).into());
     home.set("CAXTON_ENCRYPTION_KEY_FILE", key(&home, 'a')?);
     let node = home.start_node(&[])?;
     let limits = fs::read_to_string(format!("/proc/{}/limits", node.id()))?;
@@ -429,7 +429,7 @@ fn encrypted_node_writes_no_core_dump() -> Result<()> {
 
 #[test]
 fn cluster_is_founded_in_an_encrypted_folder() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let (key, data) = (key(&home, 'a')?, home.path().join("data"));
     let init = format!(
         "echo 'a passphrase of some length' | CAXTON_ENCRYPTION_KEY_FILE={key} caxton cluster init --trust-domain acme.example --node node-1 --data data --passphrase-stdin"

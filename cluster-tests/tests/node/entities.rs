@@ -12,7 +12,7 @@ use caxton_cluster_tests::{
 };
 use serde_json::{Value, json};
 
-use crate::BINARY;
+use crate::binary;
 use crate::node::{
     calls::{deploy_scripts, script, until_key},
     node,
@@ -436,7 +436,7 @@ async fn lists_logs_and_deletions_leave_out_denied_entities() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn deployment_that_misses_its_shards_fails_and_is_audited() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let [_first, second, third] = three_nodes(&home)?;
     let deploy = "caxton agent deploy demo:echo --pinned";
     succeed(&home, deploy)?;

@@ -11,7 +11,7 @@ use caxton_cluster_tests::{
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::node::{
-    BINARY,
+    binary,
     shell::{self, succeed, three_nodes},
 };
 
@@ -81,7 +81,7 @@ fn write_files(home: &Home, first: &NodeProcess) -> Result<()> {
         "cp {policies}/* . && cp {ca_file} ca.pem && (umask 077; echo correct horse battery >passphrase)"
     );
     succeed(home, &copy)?;
-    let other = Home::new(BINARY)?;
+    let other = Home::new(binary())?;
     let backup = home.path().join("backup").display().to_string();
     ensure!(other.start_node(&["--data", &backup])?.stop()?.success());
     Ok(())
@@ -116,7 +116,7 @@ fn interrupt(home: &Home, line: &str) -> Result<()> {
 
 #[test]
 fn examples_in_the_help_succeed() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let [first, _second, _third] = &three_nodes(&home)?;
     write_files(&home, first)?;
     let of_node = |field: &str| first.ready[field].as_str().unwrap();

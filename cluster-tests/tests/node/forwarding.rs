@@ -17,7 +17,7 @@ use caxton_cluster_tests::{
     operator::{Operator, message, until},
 };
 
-use crate::node::BINARY;
+use crate::node::binary;
 
 /// The contexts of the three nodes.
 const CONTEXTS: [&str; 3] = ["dev", "node-2", "node-3"];
@@ -30,7 +30,7 @@ pub(crate) struct Cluster {
 
 /// Three nodes, once each of them accepts requests that the others forward.
 pub(crate) fn cluster() -> Result<Cluster> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let first = home.start_node(&[])?;
     let address = first.mesh_address()?;
     let join = ["--join", &address];

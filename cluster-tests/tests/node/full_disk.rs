@@ -14,7 +14,7 @@ use caxton_cluster_tests::{
 };
 use caxton_testing::needs;
 
-use crate::node::{BINARY, access::durable_after, shell};
+use crate::node::{access::durable_after, binary, shell};
 
 const AGENT: &str = "hoarder";
 /// Less than what agents can use, and more than what messages leave to operators.
@@ -22,7 +22,7 @@ const FREE_BYTES: u64 = 12 << 20;
 
 /// A node on a disk of its own, and its data folder as the node sees it: the disk is mounted in its namespace only.
 fn node_on_small_disk() -> Result<(Home, NodeProcess, PathBuf)> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let data = home.path().join("data");
     fs::create_dir(&data)?;
     let data = data

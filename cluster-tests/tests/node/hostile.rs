@@ -19,7 +19,7 @@ use caxton_cluster_tests::{
 };
 use futures_util::future::join;
 
-use crate::node::{BINARY, node, resident_kib};
+use crate::node::{binary, node, resident_kib};
 
 /// Permitted growth of the node: the memory of two instances (64 MiB by default), their programs, and what the
 /// allocator keeps. A successful bomb would take gigabytes.
@@ -274,7 +274,7 @@ fn compile_bomb() -> Result<Vec<u8>> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn compile_bomb_is_refused_while_the_node_keeps_serving() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let config = home.path().join("node.yaml");
     std::fs::write(&config, "compile:\n  cpu_max: 1s\n")?;
     let _node = home.start_node(&["--ephemeral", "--config", config.to_str().unwrap()])?;

@@ -16,10 +16,9 @@ use caxton_cluster_tests::{
 use serde_json::{Value, json};
 
 use crate::node::{
-    BINARY,
     access::{client_of, operator_with},
     audit::events,
-    node,
+    binary, node,
     permissions::callers::call,
     stored_node, unsigned_node,
 };
@@ -164,7 +163,7 @@ async fn keys_need_their_own_right_and_each_access_is_audited_without_values() -
 
 #[tokio::test(flavor = "multi_thread")]
 async fn contents_of_a_trace_are_bounded_and_only_for_permitted_operators() -> Result<()> {
-    let mut home = Home::new(BINARY)?;
+    let mut home = Home::new(binary())?;
     let config = home.path().join("node.yaml");
     fs::write(&config, "trace:\n  content_bytes: 8B\n")?;
     let config = config

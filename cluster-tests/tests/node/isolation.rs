@@ -10,7 +10,7 @@ use caxton_cluster_tests::{
 };
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::node::{BINARY, shell::succeed};
+use crate::node::{binary, shell::succeed};
 
 /// The process of the worker that the node has started last for a tenant.
 fn worker(home: &Home, tenant: &str) -> Result<i32> {
@@ -31,7 +31,7 @@ fn runs(process: i32) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_tenant_has_a_worker_whose_loss_loses_no_durable_message() -> Result<()> {
-    let mut home = Home::new(BINARY)?;
+    let mut home = Home::new(binary())?;
     home.set("CAXTON_ISOLATION", "process");
     let node = home.start_node(&[])?;
     let operator = Operator {
@@ -94,7 +94,7 @@ async fn each_tenant_has_a_worker_whose_loss_loses_no_durable_message() -> Resul
 
 #[test]
 fn demo_counts_the_same_words_in_workers() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     fs::write(
         home.path().join("text"),
         "one two two three three three\n".repeat(500),
@@ -127,7 +127,7 @@ fn has_idle_thread(process: i32) -> Result<bool> {
 #[tokio::test(flavor = "multi_thread")]
 async fn long_reactions_have_the_configured_priority_in_the_node_and_in_workers() -> Result<()> {
     for (priority, is_idle) in [("auto", false), ("idle", true)] {
-        let mut home = Home::new(BINARY)?;
+        let mut home = Home::new(binary())?;
         home.set("CAXTON_ISOLATION", "process");
         home.set("CAXTON_AGENTS_LONG_REACTION_PRIORITY", priority);
         let node = home.start_node(&["--ephemeral"])?;

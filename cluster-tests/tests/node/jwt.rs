@@ -11,7 +11,7 @@ use caxton_cluster_tests::{Home, NodeProcess};
 use serde_json::{Value, json};
 
 use crate::node::{
-    BINARY,
+    binary,
     permissions::callers::{call, with_key},
 };
 
@@ -20,7 +20,7 @@ pub(crate) const JWT: &str = "auth:\n  jwt:\n    issuer: https://idp.example\n  
 
 /// Starts a node with this configuration, in which `{home}` stands for its home folder.
 pub(crate) fn configured(config: &str) -> Result<(Home, NodeProcess, Client)> {
-    let mut home = Home::new(BINARY)?;
+    let mut home = Home::new(binary())?;
     let file = home.path().join("node.yaml");
     let folder = home.path().to_str().context("a path that is not UTF-8")?;
     fs::write(&file, config.replace("{home}", folder))?;
@@ -36,7 +36,7 @@ pub(crate) fn configured(config: &str) -> Result<(Home, NodeProcess, Client)> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn expired_jwt_stays_expired_after_the_clock_is_set_back() -> Result<()> {
-    let mut home = Home::new(BINARY)?;
+    let mut home = Home::new(binary())?;
     let (file, data) = (home.path().join("node.yaml"), home.path().join("data"));
     let folder = home.path().to_str().context("a path that is not UTF-8")?;
     fs::write(&file, JWT.replace("{home}", folder))?;

@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use caxton_cluster_tests::{Home, polls};
 
 use crate::node::{
-    BINARY, node,
+    binary, node,
     shell::{run, succeed, three_nodes},
 };
 
@@ -24,7 +24,7 @@ fn wait_for(home: &Home, line: &str, expected: &str) -> Result<()> {
 fn largest_messages_survive_forwarding_unpin_refill_backup_and_restore() -> Result<()> {
     // No program can read more than 16 MiB, so a larger message is stored only as a dead letter.
     let (readable, stored) = caxton_testing::rounds::few_or_all((8, 8), (16, 64));
-    let mut home = Home::new(BINARY)?;
+    let mut home = Home::new(binary())?;
     home.set("CAXTON_MESSAGES_BYTES_MAX", format!("{stored}MiB"));
     let [first, _second, third] = three_nodes(&home)?;
     fs::write(
@@ -68,7 +68,7 @@ fn largest_messages_survive_forwarding_unpin_refill_backup_and_restore() -> Resu
     succeed(&home, "caxton cluster status --wait healthy --timeout 100s")?;
     succeed(&home, &format!("{backup} agents.backup"))?;
 
-    let mut other = Home::new(BINARY)?;
+    let mut other = Home::new(binary())?;
     // The replies are as large as the requests.
     other.set("CAXTON_MESSAGES_BYTES_MAX", format!("{stored}MiB"));
     let _restored = other.start_node(&[])?;

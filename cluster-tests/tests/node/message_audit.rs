@@ -11,7 +11,7 @@ use caxton_cluster_tests::{
     operator::{Operator, message, until},
 };
 
-use crate::node::{BINARY, jwt::configured, node};
+use crate::node::{binary, jwt::configured, node};
 
 /// The folder of the audit log.
 fn folder(home: &Home) -> Result<PathBuf> {
@@ -38,7 +38,7 @@ async fn accept_in_background(operator: &Operator, log: &Path) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_killed_node_records_a_gap_in_message_events() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let start = || -> Result<_> {
         let node = home.start_node(&[])?;
         let client = home.client()?;
@@ -97,7 +97,7 @@ async fn messages_can_be_configured_to_wait_for_their_audit_events() -> Result<(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn summaries_count_every_message_also_at_a_stop() -> Result<()> {
-    let mut home = Home::new(BINARY)?;
+    let mut home = Home::new(binary())?;
     home.set("CAXTON_AUDIT_MESSAGES", "summary");
     let node = home.start_node(&[])?;
     let operator = Operator {

@@ -6,13 +6,13 @@ use anyhow::Result;
 use caxton_cluster_tests::Home;
 
 use crate::node::{
-    BINARY,
+    binary,
     shell::{succeed, three_nodes},
 };
 
 #[test]
 fn manual_lists_the_metrics_of_a_node() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let _nodes = three_nodes(&home)?;
     let scraped = succeed(&home, "caxton api get /metrics")?;
     let served: BTreeSet<String> = scraped

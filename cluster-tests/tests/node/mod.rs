@@ -73,11 +73,11 @@ mod upgrade_kills;
 use anyhow::{Context as _, Result};
 use caxton_cluster_tests::{Home, NodeProcess, operator::Operator};
 
-use crate::BINARY;
+use crate::binary;
 
 /// An ephemeral node, its home, and its operator.
 fn node() -> Result<(Home, NodeProcess, Operator)> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let node = home.start_node(&["--ephemeral"])?;
     let operator = Operator {
         client: home.client()?,
@@ -87,7 +87,7 @@ fn node() -> Result<(Home, NodeProcess, Operator)> {
 
 /// Like [`node`], but it keeps its data when it stops.
 fn stored_node() -> Result<(Home, NodeProcess, Operator)> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let node = home.start_node(&[])?;
     let operator = Operator {
         client: home.client()?,
@@ -97,7 +97,7 @@ fn stored_node() -> Result<(Home, NodeProcess, Operator)> {
 
 /// Like [`node`], but it accepts unsigned deployments, so that tests can call the API directly.
 fn unsigned_node() -> Result<(Home, NodeProcess, Operator)> {
-    let mut home = Home::new(BINARY)?;
+    let mut home = Home::new(binary())?;
     let config = home.path().join("node.yaml");
     std::fs::write(&config, "security:\n  require_signed_deployment: false\n")?;
     home.set(

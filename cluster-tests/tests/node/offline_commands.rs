@@ -5,7 +5,7 @@ use std::{fs, os::unix::fs::PermissionsExt as _};
 use anyhow::{Context as _, Result, ensure};
 use caxton_cluster_tests::Home;
 
-use crate::node::BINARY;
+use crate::node::binary;
 
 const POLICIES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../config/policies");
 
@@ -34,7 +34,7 @@ impl Files {
 
 #[test]
 fn tokens_can_be_issued_attenuated_and_verified_but_not_widened() -> Result<()> {
-    let files = Files(Home::new(BINARY)?);
+    let files = Files(Home::new(binary())?);
     files.run(&["token", "keygen", "issuer", "--out", "<issuer.key>"], 0)?;
     for holder in ["<ada.key>", "<bot.key>"] {
         files.run(&["token", "keygen", "holder", "--out", holder], 0)?;
@@ -148,7 +148,7 @@ fn tokens_can_be_issued_attenuated_and_verified_but_not_widened() -> Result<()> 
 
 #[test]
 fn policy_files_can_be_linted_tested_explained_and_imported() -> Result<()> {
-    let files = Files(Home::new(BINARY)?);
+    let files = Files(Home::new(binary())?);
     let policy = |name: &str| format!("{POLICIES}/{name}");
     let (messages, owners) = (policy("messages.policy.yaml"), policy("owners.policy.yaml"));
     files.run(&["policy", "lint", &messages, &owners], 0)?;

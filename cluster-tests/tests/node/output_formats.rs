@@ -277,7 +277,7 @@ async fn shell_completion_offers_names_from_a_running_node() -> Result<()> {
 
 #[test]
 fn configuration_errors_show_their_position_and_settings_their_origin() -> Result<()> {
-    let home = Home::new(crate::node::BINARY)?;
+    let home = Home::new(crate::node::binary())?;
     let file = home.path().join("node.yaml");
     std::fs::write(
         &file,

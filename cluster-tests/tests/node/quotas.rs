@@ -12,11 +12,11 @@ use caxton_cluster_tests::{
     operator::{Operator, message, until},
 };
 
-use crate::node::{BINARY, access::durable_after, unsigned_node};
+use crate::node::{access::durable_after, binary, unsigned_node};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tenant_quotas_are_enforced_until_removed() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let _node = home.start_node(&[])?;
     let operator = Operator {
         client: home.client()?,

@@ -12,7 +12,7 @@ use caxton_cluster_tests::{
 };
 
 use crate::node::{
-    BINARY,
+    binary,
     shell::{run, succeed, three_nodes},
     stored_node,
 };
@@ -161,7 +161,7 @@ async fn waiting_client_receives_a_failure_when_the_agent_is_removed() -> Result
 
 #[test]
 fn key_of_a_deleted_agent_gets_its_outcome() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let _nodes = three_nodes(&home)?;
     for placement in ["--pinned", ""] {
         let send = |key: &str| {
@@ -190,7 +190,7 @@ fn key_of_a_deleted_agent_gets_its_outcome() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn new_keys_are_refused_when_their_space_is_full() -> Result<()> {
-    let mut home = Home::new(BINARY)?;
+    let mut home = Home::new(binary())?;
     home.set("CAXTON_STORE_IDEMPOTENCY_BYTES_MAX", "64KiB");
     let _node = home.start_node(&["--ephemeral"])?;
     let operator = Operator {
@@ -218,7 +218,7 @@ async fn new_keys_are_refused_when_their_space_is_full() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn repeated_request_to_a_partition_gets_the_reply_in_its_first_conversation() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let _nodes = three_nodes(&home)?;
     home.run(["agent", "deploy", "demo:echo"])?.expect(0)?;
     let operator = Operator {

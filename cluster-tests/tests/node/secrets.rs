@@ -14,8 +14,8 @@ use caxton_cluster_tests::{Home, NodeProcess, operator::until};
 use serde_json::{Value, json};
 
 use crate::node::{
-    BINARY,
     access::operator_with,
+    binary,
     permissions::callers::{call, text, with_key},
 };
 
@@ -106,7 +106,7 @@ fn files_in(folder: &Path) -> Result<Vec<PathBuf>> {
 
 #[tokio::test]
 async fn secrets_do_not_appear_in_logs_responses_arguments_or_data() -> Result<()> {
-    let mut home = Home::new(BINARY)?;
+    let mut home = Home::new(binary())?;
     let (config, data) = (home.path().join("node.yaml"), home.path().join("data"));
     let exported = home.path().join("exported");
     let settings = "log:\n  level: trace\napi:\n  limits:\n    operator_per_minute: none\naudit:\n  export:\n    format: ocsf\n";

@@ -11,13 +11,13 @@ use caxton_cluster_tests::{Home, network::Network};
 use rustix::process::Signal;
 
 use crate::node::{
-    BINARY,
+    binary,
     shell::{run, succeed},
 };
 
 #[test]
 fn reload_applies_a_whole_valid_file_or_nothing() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let config = home.path().join("node.yaml");
     fs::write(&config, "log:\n  level: info\n")?;
     let _node = home.start_node(&["--ephemeral", "--config", &config.display().to_string()])?;
@@ -49,7 +49,7 @@ fn reload_applies_a_whole_valid_file_or_nothing() -> Result<()> {
 
 #[test]
 fn systemd_is_notified_of_start_reload_watchdog_and_stop() -> Result<()> {
-    let mut home = Home::new(BINARY)?;
+    let mut home = Home::new(binary())?;
     let path = home.path().join("notify");
     let systemd = UnixDatagram::bind(&path)?;
     systemd.set_read_timeout(Some(Duration::from_secs(60)))?;
@@ -91,7 +91,7 @@ fn production_nodes_share_the_configuration_that_the_help_shows() -> Result<()> 
         );
         let mut wrapper = network.exec_prefix(index)?;
         wrapper.extend(["unshare", "--uts", "sh", "-c", &host, "sh"].map(str::to_owned));
-        let mut home = Home::new(BINARY)?.with_wrapper(wrapper);
+        let mut home = Home::new(binary())?.with_wrapper(wrapper);
         home.set(
             "CAXTON_NODE_DATA",
             home.path().join("data").display().to_string(),

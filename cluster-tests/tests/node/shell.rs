@@ -9,7 +9,7 @@ use std::{
 use anyhow::{Context as _, Result, bail};
 use caxton_cluster_tests::{CommandOutput, Home, NodeProcess};
 
-use crate::node::BINARY;
+use crate::node::binary;
 
 /// Seconds after which a line is ended, so that no test waits for ever. Beside other tests the demo compiles for two minutes.
 const TIMEOUT_S: &str = "400";
@@ -33,7 +33,7 @@ fn bin(home: &Home) -> Result<PathBuf> {
     let bin = home.path().join("bin");
     if !bin.exists() {
         std::fs::create_dir(&bin)?;
-        std::os::unix::fs::symlink(BINARY, bin.join("caxton"))?;
+        std::os::unix::fs::symlink(binary(), bin.join("caxton"))?;
     }
     Ok(bin)
 }

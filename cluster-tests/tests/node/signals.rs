@@ -6,11 +6,11 @@ use anyhow::Result;
 use caxton_cluster_tests::{Home, operator::until};
 use rustix::process::Signal;
 
-use crate::node::BINARY;
+use crate::node::binary;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn signals_reload_report_and_drain_a_node() -> Result<()> {
-    let mut home = Home::new(BINARY)?;
+    let mut home = Home::new(binary())?;
     let temporary = home.path().join("tmp");
     fs::create_dir(&temporary)?;
     home.set("TMPDIR", temporary.display().to_string());
@@ -65,7 +65,7 @@ async fn signals_reload_report_and_drain_a_node() -> Result<()> {
 fn failed_start_of_an_ephemeral_node_leaves_no_files() -> Result<()> {
     let taken = TcpListener::bind("127.0.0.1:0")?;
     let address = taken.local_addr()?.to_string();
-    let mut home = Home::new(BINARY)?;
+    let mut home = Home::new(binary())?;
     let temporary = home.path().join("tmp");
     fs::create_dir(&temporary)?;
     home.set("TMPDIR", temporary.display().to_string());
@@ -81,7 +81,7 @@ fn failed_start_of_an_ephemeral_node_leaves_no_files() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn banner_and_errors_stay_text_beside_a_json_log() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let path = home.path().join("all.log");
     let file = fs::File::create(&path)?;
     let mut command = home.command(["node", "start", "--listen", "127.0.0.1:0"]);

@@ -12,7 +12,7 @@ use caxton_cluster_tests::{
     operator::{Operator, message, until},
 };
 
-use crate::node::{BINARY, node};
+use crate::node::{binary, node};
 
 async fn put(operator: &Operator, deployment: &Deployment) -> Result<serde_json::Value, CliError> {
     let path = fill(paths::AGENT, &["default", "bare"]);
@@ -25,7 +25,7 @@ async fn put(operator: &Operator, deployment: &Deployment) -> Result<serde_json:
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unsigned_and_malformed_deployments_are_refused() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let _node = home.start_node(&[])?;
     let operator = Operator {
         client: home.client()?,
@@ -110,7 +110,7 @@ async fn version_with_wider_rights_or_limits_requires_a_grant() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stored_unsigned_agents_do_not_start_once_signatures_are_required() -> Result<()> {
-    let mut home = Home::new(BINARY)?;
+    let mut home = Home::new(binary())?;
     home.set("CAXTON_SECURITY_REQUIRE_SIGNED_DEPLOYMENT", "false");
     let node = home.start_node(&[])?;
     let operator = Operator {
@@ -145,7 +145,7 @@ async fn city(operator: &Operator) -> Result<Option<String>> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn environment_is_signed_kept_and_restored_by_a_rollback() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let node = home.start_node(&[])?;
     let operator = Operator {
         client: home.client()?,

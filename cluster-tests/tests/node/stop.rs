@@ -11,13 +11,13 @@ use caxton_cluster_tests::{
 };
 use futures_util::future::join;
 
-use crate::node::BINARY;
+use crate::node::binary;
 
 const AGENT: &str = "journal";
 
 /// A home whose nodes wait long enough for a message in progress, also on a slow machine.
 fn home_with_a_long_grace() -> Result<Home> {
-    let mut home = Home::new(BINARY)?;
+    let mut home = Home::new(binary())?;
     home.set("CAXTON_SHUTDOWN_GRACE", "120s");
     Ok(home)
 }
@@ -102,7 +102,7 @@ async fn second_stop_signal_forces_the_stop_and_reports_the_loss() -> Result<()>
 
 #[test]
 fn second_node_on_the_same_data_folder_is_refused() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let node = home.start_node(&[])?;
     let refused = home.start_node(&[]).unwrap_err().to_string();
     let folder = node.ready["data"].as_str().unwrap();
@@ -124,7 +124,7 @@ fn second_node_on_the_same_data_folder_is_refused() -> Result<()> {
 fn port_in_use_is_reported_or_the_next_free_one_is_used() -> Result<()> {
     let taken = TcpListener::bind("127.0.0.1:0")?;
     let address = taken.local_addr()?.to_string();
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let refused = home
         .start_node_with(&["--listen", &address])
         .unwrap_err()
@@ -134,7 +134,7 @@ fn port_in_use_is_reported_or_the_next_free_one_is_used() -> Result<()> {
         "{refused}"
     );
 
-    let (one, other) = (Home::new(BINARY)?, Home::new(BINARY)?);
+    let (one, other) = (Home::new(binary())?, Home::new(binary())?);
     let first = one.start_node_with(&["--ephemeral"])?;
     let second = other.start_node_with(&["--ephemeral"])?;
     assert_ne!(first.ready["api_url"], second.ready["api_url"]);
@@ -145,7 +145,7 @@ fn port_in_use_is_reported_or_the_next_free_one_is_used() -> Result<()> {
 
 #[test]
 fn development_node_listens_on_loopback_only() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let refused = home
         .start_node_with(&["--listen", "0.0.0.0:0"])
         .unwrap_err()
@@ -159,7 +159,7 @@ fn development_node_listens_on_loopback_only() -> Result<()> {
 
 /// The store of a stopped node, with an agent and messages in it.
 async fn store() -> Result<(Home, std::path::PathBuf)> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let node = home.start_node(&[])?;
     let operator = Operator {
         client: home.client()?,

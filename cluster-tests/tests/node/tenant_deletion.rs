@@ -4,7 +4,7 @@ use anyhow::{Result, bail};
 use caxton_cluster_tests::{Home, polls};
 
 use crate::node::{
-    BINARY,
+    binary,
     shell::{run, succeed, three_nodes},
 };
 
@@ -34,7 +34,7 @@ fn contents(home: &Home, tenant: &str) -> Result<String> {
 
 #[test]
 fn deleted_tenant_is_erased_on_all_nodes_also_one_that_was_down() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let [first, _second, third] = three_nodes(&home)?;
     for tenant in ["acme", "acme-two"] {
         let said = succeed(&home, &format!("({}) 2>&1", fill(tenant)))?;
@@ -112,7 +112,7 @@ fn deleted_tenant_is_erased_on_all_nodes_also_one_that_was_down() -> Result<()> 
 
 #[test]
 fn setting_forbids_tenants_that_were_not_created() -> Result<()> {
-    let mut home = Home::new(BINARY)?;
+    let mut home = Home::new(binary())?;
     home.set("CAXTON_AGENTS_CREATE_TENANTS", "false");
     let _node = home.start_node(&[])?;
     let lines = [

@@ -8,7 +8,7 @@ use caxton_cluster_tests::{
 use caxton_testing::needs;
 
 use crate::node::{
-    BINARY, node,
+    binary, node,
     shell::{Terminal, run, succeed, three_nodes},
 };
 
@@ -17,7 +17,7 @@ const LONG_NAME: &str = "invoices-of-the-north";
 #[test]
 fn tables_fit_80_columns_and_keep_their_ids() -> Result<()> {
     needs!(Script);
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let _nodes = three_nodes(&home)?;
     succeed(
         &home,
@@ -93,7 +93,7 @@ fn problem_states_are_coloured_only_on_a_terminal() -> Result<()> {
 #[test]
 fn pager_is_used_only_for_long_text_on_a_terminal() -> Result<()> {
     needs!(Script);
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let is_paged = |line: &str| {
         let line = format!("export PAGER='sed s/^/paged:/'; {line}");
         let (code, shown) = Terminal::start(&home, &line)?.end()?;
@@ -115,7 +115,7 @@ fn pager_is_used_only_for_long_text_on_a_terminal() -> Result<()> {
 
 #[test]
 fn top_reports_all_nodes_without_a_terminal() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let [_first, _second, third] = three_nodes(&home)?;
     succeed(
         &home,

@@ -15,7 +15,7 @@ use caxton_environment::Environment;
 use caxton_mesh::{Trust, quic_server};
 use quinn::rustls;
 
-use crate::node::{BINARY, shell::succeed};
+use crate::node::{binary, shell::succeed};
 
 /// The home of a stopped `caxton dev up --nodes 3` of commit 53b059bf, without the members' addresses, and its backup;
 /// and a time shortly after its stop.
@@ -59,7 +59,7 @@ fn member_of_0_1(data: &Path, address: &str) -> Result<quinn::Endpoint> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_exits_with_unchanged_data_while_a_member_runs_0_1() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let first = home.start_node(&[])?;
     let address = first.mesh_address()?;
     home.start_node(&["--join", &address])?.stop()?;
@@ -102,7 +102,7 @@ async fn node_exits_with_unchanged_data_while_a_member_runs_0_1() -> Result<()> 
 
 /// A home with the files of an archive. Their certificates expire, so its nodes run at the time `unix_s`.
 pub(super) fn home_from((archive, unix_s): (&[u8], i64)) -> Result<Option<Home>> {
-    let Some((home, shift)) = home_with_clock(BINARY)? else {
+    let Some((home, shift)) = home_with_clock(binary())? else {
         return Ok(None);
     };
     let now = Environment::new().now().duration_since(UNIX_EPOCH)?;

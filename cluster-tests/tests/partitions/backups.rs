@@ -13,7 +13,7 @@ use caxton_cluster_tests::{
 use caxton_history::{History, Outcome};
 use rustix::process::Signal;
 
-use crate::partitions::{BINARY, on_site};
+use crate::partitions::{binary, on_site};
 
 #[test]
 fn backup_under_load_restores_a_consistent_history() -> Result<()> {
@@ -119,7 +119,7 @@ fn last_node_of_a_lost_cluster_is_restored_into_a_new_one() -> Result<()> {
             ],
         )?;
 
-        let home = Home::new(BINARY)?;
+        let home = Home::new(binary())?;
         let _node = home.start_node(&[])?;
         home.run(["restore", &file, "--passphrase-file", &passphrase])?
             .expect(0)?;
@@ -185,7 +185,7 @@ fn newest_copy_in_the_backups_of_two_data_folders_is_restored() -> Result<()> {
             files.insert(0, file);
         }
 
-        let home = Home::new(BINARY)?;
+        let home = Home::new(binary())?;
         let _node = home.start_node(&[])?;
         let restore = ["restore", "--passphrase-file", &passphrase];
         home.run(restore.into_iter().chain(files.iter().map(String::as_str)))?

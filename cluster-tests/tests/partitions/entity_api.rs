@@ -19,7 +19,7 @@ use serde_json::json;
 use tokio::time::timeout;
 
 use crate::{
-    BINARY,
+    binary,
     node::{
         calls::{script, until_key},
         permissions::callers::{call, text, with_key},
@@ -297,7 +297,7 @@ impl<'a> Spread<'a> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn commands_cover_the_entities_on_all_nodes() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let _nodes = three_nodes(&home)?;
     let spread = Spread::deploy(&home).await?;
     spread.streams_have_all_entities().await?;

@@ -14,14 +14,19 @@ use caxton_testing::rounds;
 use futures_util::future::OptionFuture;
 use tokio::time::Instant;
 
-use crate::partitions::{entities::Churn, on_site};
+use crate::{
+    is_quick_build,
+    partitions::{entities::Churn, on_site},
+};
 
 /// Faults of one seed.
 const FAULTS: usize = 3;
 
-/// Clusters that run at the same time. With less than about a core for each, nodes of the quick build lose their leases.
+/// Clusters that each of the two tests runs at the same time. With less than about a core for each, nodes of the quick build
+/// lose their leases.
 fn at_once() -> usize {
-    thread::available_parallelism().map_or(1, |cores| (cores.get() / 2).clamp(1, 4))
+    let cores_each = if is_quick_build() { 2 } else { 1 };
+    thread::available_parallelism().map_or(1, |cores| (cores.get() / cores_each).clamp(1, 4))
 }
 
 /// Runs a job for each number, and returns all results or all errors.
@@ -43,7 +48,7 @@ fn for_each<T: Send>(
                         let ended = named().spawn_scoped(scope, || job(number))?.join();
                         ended.unwrap_or_else(|_| Err(anyhow::anyhow!("panicked")))
                     });
-                    // At once, because a full run takes more than an hour.
+                    // At once, because all seeds take many minutes.
                     let result = result.inspect_err(|error| eprintln!("{error:?}"));
                     results.lock().map(|mut all| all.push(result)).ok();
                 }

@@ -11,7 +11,7 @@ use caxton_cluster_tests::{
 use rustix::process::Signal;
 
 use crate::partitions::{
-    BINARY, on_site,
+    binary, on_site,
     operations::partitions,
     shards::{IDS, ask_all},
 };
@@ -123,7 +123,7 @@ fn restore_adds_a_lost_agent_or_its_lost_shards_and_keeps_the_survivors() -> Res
             let gap = format!("entities of agent `default/{AGENT}`");
             assert_eq!(report.matches(&gap).count(), 4, "{report}");
 
-            let home = Home::new(BINARY)?;
+            let home = Home::new(binary())?;
             let _node = home.start_node(&[])?;
             home.run(["restore", &partial, "--passphrase-file", &passphrase])?
                 .expect(0)?;

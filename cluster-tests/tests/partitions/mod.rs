@@ -16,12 +16,12 @@ use anyhow::{Result, anyhow};
 use caxton_cli::error::CliError;
 use caxton_cluster_tests::chaos::{Site, deploy_recorders};
 
-use crate::BINARY;
+use crate::binary;
 
 /// Runs a test on a new cluster with the recorders, from the machine of the clients.
 fn on_site<T: Default + Send>(test: impl AsyncFnOnce(&mut Site) -> Result<T> + Send) -> Result<T> {
     let run = async {
-        let Some(mut site) = Site::create(BINARY).await? else {
+        let Some(mut site) = Site::create(binary()).await? else {
             return Ok(T::default());
         };
         let tested = async {

@@ -15,7 +15,7 @@ use caxton_cluster_tests::{
 use caxton_testing::rounds::few_or_all;
 use futures_util::future::try_join_all;
 
-use crate::BINARY;
+use crate::binary;
 
 const CLIENTS: usize = 4;
 
@@ -61,7 +61,7 @@ async fn client(
 #[tokio::test]
 async fn messages_of_agents_arrive_while_many_nodes_join() -> Result<()> {
     let (size, agents) = few_or_all((5, 24), (8, 64));
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let first = home.start_node(&[])?;
     let seed = first.mesh_address()?;
     let join = |count| (0..count).map(|_| home.start_node(&["--join", &seed]));

@@ -17,7 +17,7 @@ use tokio::{
     time::timeout,
 };
 
-use crate::remote::BINARY;
+use crate::remote::binary;
 
 pub(crate) struct Device {
     service: Option<Child>,
@@ -34,7 +34,7 @@ impl Device {
     pub(crate) fn new(wrapper: Vec<String>) -> Result<Self> {
         Ok(Self {
             service: None,
-            home: Home::new(BINARY)?.with_wrapper(wrapper),
+            home: Home::new(binary())?.with_wrapper(wrapper),
         })
     }
 

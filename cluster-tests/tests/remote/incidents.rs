@@ -7,7 +7,7 @@ use caxton_cluster_tests::{Home, operator::until};
 use rustix::process::Signal;
 use serde_json::json;
 
-use crate::remote::{BINARY, Cluster, Single};
+use crate::remote::{Cluster, Single, binary};
 
 async fn until_state(cluster: &impl Cluster, state: Option<&str>) -> Result<()> {
     let has_state = async || {
@@ -170,7 +170,7 @@ async fn deleted_agent_loses_its_session_and_its_groups() -> Result<()> {
 /// An agent in a partition loses its gateway with the partition's majority. This one is pinned to its gateway.
 #[tokio::test]
 async fn isolated_node_closes_the_session_of_its_own_agent() -> Result<()> {
-    let mut home = Home::new(BINARY)?;
+    let mut home = Home::new(binary())?;
     home.set("CAXTON_SECURITY_ISOLATION_MAX", "20s");
     home.set("CAXTON_API_LIMITS_OPERATOR_PER_MINUTE", "none");
     let first = Single {

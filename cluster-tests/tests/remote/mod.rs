@@ -13,7 +13,7 @@ use anyhow::{Context as _, Result, anyhow};
 use caxton_cluster_tests::{CommandOutput, Home, NodeProcess, chaos::Site, operator::until};
 use serde_json::Value;
 
-use crate::BINARY;
+use crate::binary;
 use crate::remote::device::Device;
 
 /// A cluster, as its operator commands it.
@@ -94,7 +94,7 @@ struct Single {
 impl Single {
     /// Starts it with these settings of the section `remote`.
     fn start(settings: &[(&str, &str)]) -> Result<Self> {
-        let mut home = Home::new(BINARY)?;
+        let mut home = Home::new(binary())?;
         for (name, value) in settings {
             home.set(&format!("CAXTON_REMOTE_{}", name.to_uppercase()), *value);
         }
@@ -169,7 +169,7 @@ fn on_site(
     test: impl AsyncFnOnce(&mut Site) -> Result<()>,
 ) -> Result<()> {
     let run = async {
-        let Some(mut site) = Site::create_with(BINARY, variables).await? else {
+        let Some(mut site) = Site::create_with(binary(), variables).await? else {
             return Ok(());
         };
         test(&mut site)

@@ -14,7 +14,7 @@ use caxton_cluster_tests::{
     operator::{Operator, durable, message, until},
 };
 
-use crate::BINARY;
+use crate::binary;
 
 /// Two nodes, and an operator of each. The asker on the first node sends what it receives to the helper on the second one,
 /// which sends it to the tool on the first one.
@@ -42,7 +42,7 @@ async fn deploy(operator: &Operator, agent: &str, actions: &[Action<'_>]) -> Res
 }
 
 async fn cluster() -> Result<Cluster> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let first = home.start_node(&[])?;
     let address = first.mesh_address()?;
     let second = home.start_node(&["--join", &address])?;

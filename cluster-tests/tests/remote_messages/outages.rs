@@ -17,7 +17,7 @@ use caxton_cluster_tests::{
 use rustix::process::Signal;
 
 use super::{Cluster, cluster, deploy, handled, operator};
-use crate::BINARY;
+use crate::binary;
 
 /// The data folder of the second node, in the home.
 const SECOND_DATA: &str = ".local/share/caxton/dev/node-2";
@@ -144,7 +144,7 @@ fn through(home: &Home, context: &str, command: &str) -> Result<Option<String>> 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restrictions_are_accepted_while_the_node_of_an_agent_is_down() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let first = home.start_node(&[])?;
     let second = home.start_node(&["--join", &first.mesh_address()?])?;
     operator(&home, "node-2")?.run("echo", "demo:echo").await?;

@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 use self::walk::{Walk, step};
 use crate::{
     node::{
-        BINARY,
+        binary,
         calls::script,
         external::server::Server,
         permissions::{
@@ -37,7 +37,7 @@ const AGENT: [&str; 2] = ["acme", "one"];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_change_needs_its_action_and_has_a_dry_run_and_an_audit_event() -> Result<()> {
-    let (mut home, server) = (Home::new(BINARY)?, Server::start().await?);
+    let (mut home, server) = (Home::new(binary())?, Server::start().await?);
     let config = home.path().join("node.yaml");
     std::fs::write(&config, SETTINGS)?;
     home.set("CAXTON_CONFIG", config.display().to_string());

@@ -13,7 +13,7 @@ use super::{
     runs::{assert_repeated_once, site, until_calls, with_job},
     server::Server,
 };
-use crate::node::{BINARY, shell::three_nodes};
+use crate::node::{binary, shell::three_nodes};
 
 const POLICY: &str = r#"
 @id("large") @approval forbid (principal, action == Action::"execute", resource == Tool::"default/math")
@@ -108,7 +108,7 @@ async fn workflow_that_is_killed_at_each_step_makes_no_finished_call_again() -> 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn workflow_is_approved_after_a_failover_and_makes_each_call_once() -> Result<()> {
-    let (mut home, server) = (Home::new(BINARY)?, Server::start().await?);
+    let (mut home, server) = (Home::new(binary())?, Server::start().await?);
     configure(&mut home, &server, "")?;
     let [node, second, third] = three_nodes(&home)?;
     let operator = Operator {

@@ -5,7 +5,7 @@ use caxton_cluster_tests::{Home, operator::until};
 use caxton_testing::{Need, needs, skip};
 
 use super::{Site, contains};
-use crate::node::{BINARY, shell::run};
+use crate::node::{binary, shell::run};
 
 const SERVER: &str = r#"
 nice >start-priority
@@ -63,7 +63,7 @@ tools:
 pub(super) async fn with_shell(value: &str, more: &str) -> Result<Option<Site>> {
     // Most systems start processes without core dumps, and a test could then not tell that the node forbids them.
     let with_dumps = ["sh", "-c", r#"ulimit -S -c 2048; cd && exec "$@""#, "sh"];
-    let home = Home::new(BINARY)?.with_wrapper(with_dumps.map(str::to_owned).into());
+    let home = Home::new(binary())?.with_wrapper(with_dumps.map(str::to_owned).into());
     run(&home, "mkdir tool work; echo private >private")?.expect(0)?;
     std::fs::write(home.path().join("tool/server.sh"), SERVER)?;
     std::fs::write(home.path().join("tool/late.sh"), LATE_SERVER)?;
@@ -211,7 +211,7 @@ async fn command_that_refuses_the_earlier_revision_is_started_again_with_the_cur
 
 #[test]
 fn command_that_could_read_the_data_folder_is_refused_by_the_start_and_by_validate() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     std::fs::write(
         home.path().join("node.yaml"),
         "node: {data: data}\ntools: {commands: {wide: {run: [/bin/true], tenants: [default], read: [.]}}}",

@@ -12,7 +12,7 @@ use rustix::process::Signal;
 
 use super::{Site, configure, contains, server::Server};
 use crate::node::{
-    BINARY,
+    binary,
     calls::until_key,
     shell::{succeed, three_nodes},
 };
@@ -327,7 +327,7 @@ async fn each_call_is_in_the_trace_and_the_metrics() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn leader_without_a_majority_makes_no_call_for_a_message_that_it_cannot_commit() -> Result<()>
 {
-    let (mut home, server) = (Home::new(BINARY)?, Server::start().await?);
+    let (mut home, server) = (Home::new(binary())?, Server::start().await?);
     configure(&mut home, &server, "")?;
     let nodes = three_nodes(&home)?;
     let deploy = format!(
@@ -366,7 +366,7 @@ async fn leader_without_a_majority_makes_no_call_for_a_message_that_it_cannot_co
 
 #[tokio::test(flavor = "multi_thread")]
 async fn partition_returns_to_its_node_only_after_a_call_has_ended() -> Result<()> {
-    let (mut home, server) = (Home::new(BINARY)?, Server::start().await?);
+    let (mut home, server) = (Home::new(binary())?, Server::start().await?);
     configure(&mut home, &server, "")?;
     let _nodes = three_nodes(&home)?;
     let operator = Operator {

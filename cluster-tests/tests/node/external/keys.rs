@@ -10,12 +10,12 @@ use caxton_cluster_tests::{
 use caxton_testing::{Need, needs};
 
 use super::{Site, configure, contains, secrets::sent_value, server::Server};
-use crate::node::{BINARY, calls::until_key, shell::succeed};
+use crate::node::{binary, calls::until_key, shell::succeed};
 
 const FIRST: &str = "secrets: {key_file: HOME/first.key}";
 
 fn home() -> Result<Home> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     succeed(
         &home,
         "umask 077; printf '%064d' 1 >first.key; printf '%064d' 2 >second.key; echo passphrase-of-a-backup >pass",

@@ -27,7 +27,7 @@ use caxton_cluster_tests::{
 
 use self::server::Server;
 use crate::node::{
-    BINARY,
+    binary,
     shell::{run, succeed},
 };
 
@@ -46,7 +46,7 @@ impl Site {
 
     /// With more settings, in which `HOME` stands for the home's path.
     async fn with(settings: &str) -> Result<Self> {
-        Self::in_home(Home::new(BINARY)?, settings).await
+        Self::in_home(Home::new(binary())?, settings).await
     }
 
     async fn in_home(mut home: Home, settings: &str) -> Result<Self> {

@@ -7,7 +7,7 @@ use caxton_cluster_tests::{Home, clock::home_with_clock, operator::message};
 use futures_util::future::try_join_all;
 
 use super::{Site, contains};
-use crate::node::{BINARY, shell::succeed};
+use crate::node::{binary, shell::succeed};
 
 async fn with_model(settings: &str, flags: &str) -> Result<Site> {
     let site = Site::with(settings).await?;
@@ -107,12 +107,12 @@ async fn budget_below_the_thinking_of_a_model_is_a_quota() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn budget_of_today_outlasts_a_wrong_date() -> Result<()> {
-    let Some((home, shift)) = home_with_clock(BINARY)? else {
+    let Some((home, shift)) = home_with_clock(binary())? else {
         return Ok(());
     };
     let mut site = Site::in_home(home, "").await?;
     site.sh("caxton model add default --provider openai --url URL --agent-calls 1; caxton agent deploy demo:script --name one --right 'model *'")?;
-    let today = || succeed(&Home::new(BINARY)?, "date -u +%F");
+    let today = || succeed(&Home::new(binary())?, "date -u +%F");
     let begun = today()?;
     for date in ["+0", "+3d"] {
         shift(date)?;

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::{Site, configure, contains, runs::site, server::Server};
 use crate::node::{
-    BINARY,
+    binary,
     shell::{run, succeed, three_nodes},
 };
 
@@ -180,7 +180,7 @@ async fn run_without_steps_is_recorded_at_its_export_and_only_for_auditors_of_it
 
 #[tokio::test(flavor = "multi_thread")]
 async fn proof_comes_from_the_former_leader_until_that_is_lost() -> Result<()> {
-    let (mut home, server) = (Home::new(BINARY)?, Server::start().await?);
+    let (mut home, server) = (Home::new(binary())?, Server::start().await?);
     configure(&mut home, &server, "")?;
     let (mut nodes, url) = (Vec::from(three_nodes(&home)?), server.url());
     succeed(

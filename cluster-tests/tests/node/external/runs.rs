@@ -11,7 +11,7 @@ use caxton_cluster_tests::{
 
 use super::{Site, configure, contains, server::Server};
 use crate::node::{
-    BINARY, encryption,
+    binary, encryption,
     shell::{succeed, three_nodes},
 };
 
@@ -199,7 +199,7 @@ async fn run_that_is_killed_at_each_step_makes_no_finished_call_again() -> Resul
 
 #[tokio::test(flavor = "multi_thread")]
 async fn run_of_an_entity_continues_in_the_worker_of_another_node() -> Result<()> {
-    let (mut home, server) = (Home::new(BINARY)?, Server::start().await?);
+    let (mut home, server) = (Home::new(binary())?, Server::start().await?);
     configure(&mut home, &server, "isolation: process")?;
     let (nodes, url) = (three_nodes(&home)?, server.url());
     succeed(
@@ -368,7 +368,7 @@ async fn journal_is_encrypted_and_erased_with_its_agent() -> Result<()> {
     // The server echoes the request line, so only its responses have these texts.
     let markers = ["POST /failed HTTP", "POST /waiting HTTP"];
     for is_encrypted in [false, true] {
-        let mut home = Home::new(BINARY)?;
+        let mut home = Home::new(binary())?;
         if is_encrypted {
             home.set("CAXTON_ENCRYPTION_KEY_FILE", encryption::key(&home, 'a')?);
         }

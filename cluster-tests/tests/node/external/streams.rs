@@ -17,7 +17,7 @@ use tokio::time::timeout;
 
 use super::{configure, contains, runs::site, server::Server};
 use crate::node::{
-    BINARY,
+    binary,
     shell::{succeed, three_nodes},
 };
 
@@ -211,7 +211,7 @@ async fn run_that_wakes_causes_no_reset() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stream_resumes_through_every_node_and_continues_over_a_failover() -> Result<()> {
-    let (mut home, server) = (Home::new(BINARY)?, Server::start().await?);
+    let (mut home, server) = (Home::new(binary())?, Server::start().await?);
     configure(&mut home, &server, "")?;
     let (mut nodes, url) = (Vec::from(three_nodes(&home)?), server.url());
     succeed(

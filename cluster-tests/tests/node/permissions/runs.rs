@@ -15,7 +15,7 @@ use super::{
     table::{Allowed, NO_MESSAGE, Row, Target, row},
 };
 use crate::node::{
-    BINARY,
+    binary,
     shell::{self, succeed, three_nodes},
 };
 
@@ -123,7 +123,7 @@ async fn ask(client: &Client, path: &str, body: &str) -> Result<(u16, Value)> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn runs_approvals_and_promises_are_guarded_on_every_node() -> Result<()> {
-    let home = Home::new(BINARY)?;
+    let home = Home::new(binary())?;
     let _nodes = three_nodes(&home)?;
     succeed(
         &home,

@@ -28,7 +28,7 @@ use self::{
     recorder::Recorder,
 };
 use crate::node::{
-    BINARY,
+    binary,
     shell::{succeed, three_nodes},
 };
 
@@ -125,7 +125,10 @@ fn check(runs: &[RunHistory]) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn histories_of_runs_under_kills_are_allowed() -> Result<()> {
-    let (mut home, listener) = (Home::new(BINARY)?, TcpListener::bind("127.0.0.1:0").await?);
+    let (mut home, listener) = (
+        Home::new(binary())?,
+        TcpListener::bind("127.0.0.1:0").await?,
+    );
     let (address, recorder) = (listener.local_addr()?, Arc::<Recorder>::default());
     let mut server = JoinSet::new();
     server.spawn(Arc::clone(&recorder).serve(listener));
