@@ -15,7 +15,7 @@ use axum::{
 };
 use caxton_api::{
     codes,
-    operations::{Content, Operation},
+    operations::{Content, LimitClass, Operation},
 };
 use caxton_capabilities::{Address, PolicyAction, Refusal, ResourceId, TraceId};
 use serde::{Deserialize, de::DeserializeOwned};
@@ -214,7 +214,10 @@ impl Call {
             caller: self.caller.clone(),
             rights: vec![node.requested().clone()],
         };
-        let slot = self.context.stream_slot()?;
+        let slot = match self.operation.limit {
+            LimitClass::Message => self.context.reply_slot()?,
+            _ => self.context.stream_slot()?,
+        };
         Ok(streams::answer(source, rights, node.stop.clone(), slot))
     }
 }

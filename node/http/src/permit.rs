@@ -55,6 +55,8 @@ use crate::app::App;
 
 /// Most streams at the same time: each uses a connection and a queue of at most 1,024 events.
 const STREAMS_MAX: usize = 64;
+/// Most open streams of replies. Each holds up to 4 MiB for a slow client.
+const REPLIES_MAX: usize = 1_024;
 /// The rule in the audit log for the local owner, to whom no policy applies.
 const LOCAL_RULE: &str = "builtin/local";
 /// Retry time when the limit of streams is reached, in seconds.
@@ -68,6 +70,7 @@ pub(super) struct HandlerState {
     /// INVARIANT: private; [`HandlerContext::permit`] is the only access to it.
     app: Arc<App>,
     streams: Arc<Semaphore>,
+    replies: Arc<Semaphore>,
     pub(super) batched: Batched,
     /// Metrics of requests.
     pub(super) measures: Measures,
@@ -153,6 +156,7 @@ impl HandlerContext {
             begun: Instant::now(),
             app,
             streams: Arc::new(Semaphore::new(STREAMS_MAX)),
+            replies: Arc::new(Semaphore::new(REPLIES_MAX)),
             batched: Batched::default(),
             measures: Measures::default(),
         })
@@ -479,11 +483,18 @@ impl HandlerContext {
     /// # Errors
     /// The limit of open streams is reached.
     pub(super) fn stream_slot(&self) -> Answer<OwnedSemaphorePermit> {
-        Arc::clone(&self.streams)
-            .try_acquire_owned()
-            .map_err(|_full| {
-                let detail = format!("limit of {STREAMS_MAX} open streams reached");
-                Failure::new(codes::BUSY, detail).retry_after(STREAM_RETRY_S)
-            })
+        slot(&self.streams, STREAMS_MAX, "streams")
     }
+
+    /// The same for the stream of a reply. Applications need many, and must leave operators theirs.
+    pub(super) fn reply_slot(&self) -> Answer<OwnedSemaphorePermit> {
+        slot(&self.replies, REPLIES_MAX, "streams of replies")
+    }
+}
+
+fn slot(slots: &Arc<Semaphore>, max: usize, what: &str) -> Answer<OwnedSemaphorePermit> {
+    Arc::clone(slots).try_acquire_owned().map_err(|_full| {
+        Failure::new(codes::BUSY, format!("limit of {max} open {what} reached"))
+            .retry_after(STREAM_RETRY_S)
+    })
 }

@@ -83,7 +83,7 @@ pub(crate) async fn stream_reply(call: &Call) -> Answer<Response> {
             id
         }
     });
-    let slot = context.stream_slot()?;
+    let slot = context.reply_slot()?;
     let requested = RequestedAction {
         action: PolicyAction::Send,
         resource: context.resource(ResourceId::Agent(receiver.clone())),

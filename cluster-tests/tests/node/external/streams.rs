@@ -247,6 +247,30 @@ async fn stream_resumes_through_every_node_and_continues_over_a_failover() -> Re
     Ok(())
 }
 
+/// More than the 32 streams between two nodes, and than the 64 other streams of a node.
+#[tokio::test(flavor = "multi_thread")]
+async fn many_streams_of_a_waiting_run_pass_through_another_node() -> Result<()> {
+    let home = Home::new(binary())?;
+    let _nodes = three_nodes(&home)?;
+    succeed(
+        &home,
+        "caxton agent deploy demo:script --name job --journal --node node-2 && caxton cluster status --wait healthy",
+    )?;
+    let (client, mut streams) = (home.client()?, Vec::new());
+    for _ in 0..rounds::few_or_all(70, 120) {
+        let opened = Stream::open(&client, post("part-now a\npromise go\npart-now b")?, None);
+        let mut stream = timeout(EVENT_TIMEOUT, opened).await??;
+        assert_eq!(stream.read(1).await?, "a");
+        streams.push(stream);
+    }
+    let run = &streams.first().context("no stream")?.run;
+    succeed(&home, &format!("caxton run resolve {run} go --content yes"))?;
+    for mut stream in streams {
+        assert_eq!(stream.rest().await?, "b");
+    }
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn stream_is_one_row_of_its_trace() -> Result<()> {
     let site = site("").await?;

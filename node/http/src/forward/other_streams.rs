@@ -59,6 +59,11 @@ impl Forwarding {
             .into_parts();
         Ok((head, events_up_to(body, EVENT_BYTES_MAX).boxed()))
     }
+
+    /// Whether [`Self::open_stream`] would have to wait until another stream is closed.
+    pub(crate) fn is_out_of_streams(&self, member: &PeerName) -> bool {
+        self.peers().is_out_of_streams(member)
+    }
 }
 
 /// The answer of a member to a request for its stream.

@@ -205,6 +205,16 @@ impl Peers {
         }
     }
 
+    /// Whether a further stream from this member would have to wait.
+    pub(super) fn is_out_of_streams(&self, member: &PeerName) -> bool {
+        let all = self
+            .capacities
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        all.get(member)
+            .is_some_and(|capacity| capacity.streams.available_permits() == 0)
+    }
+
     /// Whether the cluster regards a member as down.
     fn is_down(&self, member: &PeerName) -> bool {
         let view = self.mesh.view().borrow().clone();

@@ -2,6 +2,9 @@
 //!
 //! Only the receiver's node knows whether a durable request is a run. So that node is asked at growing intervals, and a last time
 //! when a message in reply proves that it has accepted the request.
+//!
+//! A node has only a few streams from each other node, and a run can wait for days. So while all of them are open, followers take
+//! turns: each closes its stream after a short time, and continues later from its position.
 
 use std::{sync::Arc, time::Duration};
 
@@ -17,7 +20,7 @@ use futures_util::{
     StreamExt as _,
     stream::{self, BoxStream},
 };
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -34,6 +37,10 @@ const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const RETRY: Duration = Duration::from_millis(250);
 /// How often a silent stream checks where the receiver runs. The connection to a killed node looks open for seconds.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
+/// How long a follower keeps its stream while none is free.
+const TURN: Duration = Duration::from_millis(100);
+/// The longest pause between the turns of a silent run. The pause doubles up to this, and the reply ends it.
+const SILENT_PAUSE_MAX: Duration = Duration::from_secs(4);
 /// How long a reply waits for each part before it: longer than an election.
 const CATCH_UP: Duration = Duration::from_secs(10);
 
@@ -77,6 +84,8 @@ impl FollowedRequest {
             is_busy: false,
             node: None,
             events: None,
+            connected: Instant::now(),
+            silent_pause: Duration::ZERO,
         };
         let events = stream::unfold(Some(Box::new(follower)), |follower| async move {
             let mut follower = follower?;
@@ -194,6 +203,10 @@ struct Follower {
     /// The other node from which the events come.
     node: Option<PeerName>,
     events: Option<RunEvents>,
+    /// When `events` was opened.
+    connected: Instant,
+    /// Before the next turn; zero after an event.
+    silent_pause: Duration,
 }
 
 impl Follower {
@@ -216,17 +229,42 @@ impl Follower {
             .then(|| Err(failure.command(format!("caxton run show {}", self.request.id))))
     }
 
+    /// Whether others may wait for its stream. An answered request keeps it, because its run has ended.
+    fn must_take_turns(&self) -> bool {
+        let other = self
+            .request
+            .context
+            .forwarding
+            .as_ref()
+            .zip(self.node.as_ref());
+        !self.request.progress.answered.is_cancelled()
+            && other.is_some_and(|(forwarding, node)| forwarding.is_out_of_streams(node))
+    }
+
     async fn next_event(&mut self) -> Option<(PartPosition, ReplyEvent)> {
         loop {
+            let takes_turns = self.must_take_turns();
             let Some(events) = &mut self.events else {
+                if !self.silent_pause.is_zero() {
+                    let answered = self.request.progress.answered.cancelled();
+                    let _answered_or_due = timeout(self.silent_pause, answered).await;
+                }
                 self.events = Some(self.connect().await?);
+                self.connected = Instant::now();
                 continue;
             };
-            let next = timeout(CHECK_EVERY, events.next()).await;
+            let next = timeout(if takes_turns { TURN } else { CHECK_EVERY }, events.next()).await;
             match next {
                 Ok(Some((position, event))) => {
-                    self.position = position;
+                    (self.position, self.silent_pause) = (position, Duration::ZERO);
+                    if takes_turns && self.connected.elapsed() > TURN {
+                        self.events = None;
+                    }
                     return event.sent.is_none().then_some((position, event));
+                }
+                Err(_silent) if self.must_take_turns() => {
+                    self.events = None;
+                    self.silent_pause = (self.silent_pause * 2).clamp(TURN, SILENT_PAUSE_MAX);
                 }
                 Err(_silent) if self.request.other_node() == self.node => {}
                 Ok(None) | Err(_) => self.events = None,
