@@ -329,6 +329,12 @@ pub trait Ledger: Send + Sync + 'static {
     /// The store cannot be read.
     fn position_of(&self, message: MessageId) -> Result<Option<(AgentId, u64)>, LedgerError>;
 
+    /// The envelope of such a message, also while its end waits for a commit.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    fn committed_envelope(&self, message: MessageId) -> Result<Option<Arc<Envelope>>, LedgerError>;
+
     /// [`Self::kv_keys`] for the committed [indexed](crate::own_keys::INDEXED) keys of all agents and entities, each with its owner.
     /// Arguments and results omit the prefix that marks them.
     ///

@@ -305,7 +305,8 @@ impl Gateway {
             ledger: &**home.ledger(),
             agent: owner,
         };
-        let pending = home.ledger().pending_message(id)?;
+        // Not `pending_message`: it lacks a message whose end waits for its commit, while the record of that end can be unreadable yet.
+        let pending = home.ledger().committed_envelope(id)?;
         let stored = RunRecord::load(keys, id)?;
         // The end of an earlier run of this message is in the index. An end that waits for its commit is not.
         let is_ending = match stored.as_ref().filter(|record| record.state.has_ended()) {
@@ -325,13 +326,11 @@ impl Gateway {
                 failure: None,
                 ..record
             }),
-            (_, Some((_, Pending { envelope, .. }))) => {
-                envelope.receiver.as_agent().and_then(|receiver| {
-                    let version = self.routes().get(receiver)?.version();
-                    (self.has_journal(&version) && envelope.starts_run())
-                        .then(|| RunRecord::queued(&envelope, receiver, &version))
-                })
-            }
+            (_, Some(envelope)) => envelope.receiver.as_agent().and_then(|receiver| {
+                let version = self.routes().get(receiver)?.version();
+                (self.has_journal(&version) && envelope.starts_run())
+                    .then(|| RunRecord::queued(&envelope, receiver, &version))
+            }),
         };
         let Some(mut record) = record else {
             return Ok(None);

@@ -424,6 +424,16 @@ impl Ledger for Memory {
         Ok(of_agent.next_back().map_or(0, |(_, last)| last.sequence))
     }
 
+    fn committed_envelope(&self, message: MessageId) -> Result<Option<Arc<Envelope>>, LedgerError> {
+        let Some((agent, sequence)) = self.position_of(message)? else {
+            return Ok(None);
+        };
+        let next = self.pending(agent, sequence.saturating_sub(1), 1)?.pop();
+        Ok(next
+            .filter(|next| next.sequence == sequence)
+            .map(|next| next.envelope))
+    }
+
     fn position_of(&self, message: MessageId) -> Result<Option<(AgentId, u64)>, LedgerError> {
         Ok(self.read_committed(|content| content.position_of(message)))
     }

@@ -127,6 +127,13 @@ impl Ledger for StoredLedger {
         Ok(last?.unwrap_or(0))
     }
 
+    fn committed_envelope(&self, message: MessageId) -> Result<Option<Arc<Envelope>>, LedgerError> {
+        let Some((agent, sequence)) = self.position_of(message)? else {
+            return Ok(None);
+        };
+        self.read(|reader| reader.committed_envelope(agent, sequence))
+    }
+
     fn position_of(&self, message: MessageId) -> Result<Option<(AgentId, u64)>, LedgerError> {
         Ok(match self.read(|reader| reader.message(message))? {
             Some(MessageRow::Pending {

@@ -182,6 +182,17 @@ impl Reader<'_> {
         Ok(row.transpose()?)
     }
 
+    pub(super) fn committed_envelope(
+        &self,
+        agent: AgentId,
+        sequence: u64,
+    ) -> Result<Option<Arc<Envelope>>, ReadError> {
+        let key = pending_key(&agent_key(agent), sequence);
+        let found = self.select(|tables| tables.pending.lookup(key))?;
+        let envelope = found.row()?.map(|row| decode("pending", row.value()));
+        Ok(envelope.transpose()?.map(Arc::new))
+    }
+
     /// Unsettled messages of `agent`.
     pub(super) fn pending(
         &self,

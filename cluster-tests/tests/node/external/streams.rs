@@ -5,7 +5,7 @@ use std::{io::Read as _, process::Stdio, time::Duration};
 use anyhow::{Context as _, Result, ensure};
 use caxton_api::{
     paths,
-    types::{ReplyEvent, SendMessage, Sent, Trace},
+    types::{ReplyEvent, Run, SendMessage, Sent, Trace},
 };
 use caxton_cli::client::{Client, Request, sse::Events};
 use caxton_cluster_tests::{
@@ -243,6 +243,28 @@ async fn stream_resumes_through_every_node_and_continues_over_a_failover() -> Re
     server.release();
     for mut stream in streams {
         assert_eq!(stream.rest().await?, format!("<1>The {REST}"));
+    }
+    Ok(())
+}
+
+/// Such a run has no record until its end is committed, which is about when the next request arrives.
+#[tokio::test(flavor = "multi_thread")]
+async fn run_that_fails_before_its_first_call_is_found_at_once() -> Result<()> {
+    let home = Home::new(binary())?;
+    let _nodes = three_nodes(&home)?;
+    succeed(
+        &home,
+        "caxton agent deploy demo:script --name job --journal --entities && caxton cluster status --wait healthy",
+    )?;
+    let client = home.client()?;
+    for number in 0..40 {
+        let message = durable(&format!("default/job/{number}"), "request", "fail no");
+        let request = Request::new("POST".parse()?, paths::MESSAGES).json(&message)?;
+        let sent: Sent = client.call(request).await?;
+        let run: Run = client
+            .call(Request::get(paths::fill(paths::RUN, &[&sent.message])))
+            .await?;
+        assert_eq!(run.id, sent.message);
     }
     Ok(())
 }
