@@ -19,8 +19,8 @@ use caxton_capabilities::{
 };
 
 pub use agents::{
-    Accepts, AgentRecord, Canary, CanaryResult, CanaryShare, Desired, REMOTE_PROGRAM, StateFormat,
-    TokenAuthority, Version,
+    Accepts, AgentRecord, Canary, CanaryResult, CanaryShare, Card, Desired, REMOTE_PROGRAM,
+    StateFormat, TokenAuthority, Version,
 };
 pub use entities::{
     Deletion, EntityEvent, EntityPage, EntityQuery, EntityRecord, EntityRef, EntityTotals,

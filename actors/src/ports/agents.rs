@@ -196,6 +196,18 @@ pub struct Version {
     /// Whether it was rolled back as a canary: then only a rollback that names it chooses it.
     #[serde(skip)]
     pub is_rejected: bool,
+    /// What it tells its callers about itself.
+    #[serde(skip)]
+    pub card: Card,
+}
+
+/// What an agent tells its callers about itself. It has no effect on the messages that it accepts.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Card {
+    /// What it does, for people and models.
+    pub description: Option<String>,
+    /// The JSON Schema of its requests, as JSON.
+    pub input_schema: Option<String>,
 }
 
 /// Stands for the program of a remote agent, which runs on its device. No stored program has this digest.

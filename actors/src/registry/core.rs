@@ -10,8 +10,8 @@ use super::rollout::{FormatRule, refuse_as_canary};
 use crate::{
     envelope::Protocol,
     ports::{
-        Accepts, AgentRecord, Canary, CanaryShare, Desired, Digest, REMOTE_PROGRAM, StateFormat,
-        Version,
+        Accepts, AgentRecord, Canary, CanaryShare, Card, Desired, Digest, REMOTE_PROGRAM,
+        StateFormat, Version,
     },
 };
 
@@ -51,6 +51,8 @@ pub struct Deployment {
     pub entities: Option<EntityTerms>,
     /// When the idle agent ends its instance: 0 for never, and `None` as before.
     pub idle_after_ms: Option<u64>,
+    /// What it tells its callers about itself.
+    pub card: Card,
     /// Set if the new version runs beside the current one at first.
     pub canary: Option<CanaryShare>,
     /// Whether the program may declare an earlier format than the keys have.
@@ -307,6 +309,7 @@ impl Deployment {
             idle_after_ms: self.idle_after_ms.or(idle_default_ms).filter(|ms| *ms > 0),
             state_format: StateFormat::default(),
             is_rejected: false,
+            card: self.card.clone(),
         }
     }
 }
@@ -434,6 +437,14 @@ pub(super) fn changes(before: Option<&Version>, after: &Version) -> Vec<Change> 
         let idle = |version: &Version| version.idle_after_ms.map(|ms| ms.to_string());
         compare("idle_after_ms", before.and_then(idle), idle(after));
     }
+    let description = |version: &Version| version.card.description.clone();
+    compare(
+        "description",
+        before.and_then(description),
+        description(after),
+    );
+    let schema = |version: &Version| version.card.input_schema.clone();
+    compare("input_schema", before.and_then(schema), schema(after));
     let entities = entity_settings(before.and_then(|version| version.entities));
     compare_entries(
         "entities",

@@ -18,7 +18,7 @@ use crate::{
     entities::ActorParts,
     gateway::{AgentPort, Gateway, Handover, Home},
     ports::{
-        Accepts, AgentRecord, Desired, Digest, Ledger, Programs, StateFormat, Version,
+        Accepts, AgentRecord, Card, Desired, Digest, Ledger, Programs, StateFormat, Version,
         remote::{AgentDirectory, DirectoryError},
         unix_ms,
     },
@@ -316,6 +316,7 @@ impl Runner {
                 idle_after_ms: None,
                 state_format: StateFormat::default(),
                 is_rejected: false,
+                card: Card::default(),
             });
         let sibling = record
             .is_sharded

@@ -475,6 +475,7 @@ impl Stage {
     pub(crate) fn deployment(name: &str, program: u8, protocols: &[Protocol]) -> Deployment {
         Deployment {
             idle_after_ms: None,
+            card: caxton_actors::ports::Card::default(),
             address: name.parse().unwrap(),
             by: "operator:admin".parse().unwrap(),
             program: Digest([program; 32]),

@@ -75,6 +75,12 @@ pub struct SettingFlags {
     /// Service name under which other agents find it; repeatable
     #[arg(long = "service", value_name = "SERVICE", help_heading = "Program")]
     pub services: Vec<String>,
+    /// What the agent does; with it the agent is a tool of MCP and is served by A2A. An empty value removes it and the schema
+    #[arg(long, value_name = "TEXT", help_heading = "Program")]
+    pub description: Option<String>,
+    /// JSON Schema of its arguments as a tool; without it, the tool takes a text
+    #[arg(long, value_name = "JSON", help_heading = "Program")]
+    pub input_schema: Option<String>,
     /// Topic to which the agent is subscribed; repeatable
     #[arg(long = "topic", value_name = "TOPIC", help_heading = "Program")]
     pub topics: Vec<String>,

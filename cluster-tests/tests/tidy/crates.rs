@@ -202,6 +202,10 @@ pub(crate) const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         &["caxton-api", "caxton-egress", "caxton-jwt"],
     ),
     (
+        "node/protocols",
+        &["caxton-api", "caxton-capabilities", "caxton-egress"],
+    ),
+    (
         "node/telemetry",
         &[
             "caxton-actors",
@@ -240,6 +244,7 @@ pub(crate) const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "caxton-partitions",
             "caxton-pki",
             "caxton-policy",
+            "caxton-protocols",
             "caxton-runtime",
             "caxton-sandbox",
             "caxton-store",

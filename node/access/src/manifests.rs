@@ -268,6 +268,7 @@ mod tests {
         let variables = [("CITY", "Graz"), ("LOG_LEVEL", "info")];
         Version {
             idle_after_ms: None,
+            card: caxton_actors::ports::Card::default(),
             number: 1,
             program: Digest([7; 32]),
             source: "one.wasm".to_owned(),

@@ -8,6 +8,7 @@ pub(crate) mod external;
 pub(crate) mod messages;
 pub(crate) mod nodes;
 pub(crate) mod observation;
+pub(crate) mod protocols;
 pub(crate) mod remote;
 mod row;
 pub(crate) mod runs;
@@ -190,6 +191,8 @@ pub enum List {
     Nodes,
     /// By tenant and name.
     Agents,
+    /// The same.
+    Cards,
     /// Capability tokens, by their agent.
     Tokens,
     /// The newest first.
@@ -276,6 +279,7 @@ pub fn all() -> &'static [Operation] {
             agents::sections,
             messages::sections,
             runs::sections,
+            protocols::sections,
             observation::sections,
             external::sections,
             remote::sections,

@@ -2,10 +2,10 @@
 
 pub use crate::operations::{
     access::*, agents::*, cluster::*, external::*, messages::*, nodes::*, observation::*,
-    remote::*, runs::*,
+    protocols::*, remote::*, runs::*,
 };
 
-/// Prefix of all paths, except health and metrics.
+/// Prefix of all paths, except health, metrics, and those that other protocols prescribe.
 pub const PREFIX: &str = "/api/v1";
 
 /// Fills the `{…}` parts of a path in order. All but unreserved characters (RFC 3986, section 2.3) are percent-encoded.

@@ -54,6 +54,18 @@ pub struct AgentsQuery {
     pub cursor: Option<String>,
 }
 
+/// The page of cards to read.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
+pub struct CardsQuery {
+    /// Maximum number of items on the page, 1 to 1,000; absent: 100.
+    #[cfg_attr(test, param(minimum = 1, maximum = 1000))]
+    pub limit: Option<usize>,
+    /// `next` of the previous page.
+    pub cursor: Option<String>,
+}
+
 /// The part of the audit log to read.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]

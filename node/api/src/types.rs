@@ -31,7 +31,7 @@ pub use access::{
     ServiceToken, Tenant, TenantSpec,
 };
 pub use agents::{
-    Accepts, Agent, AgentSettings, AgentVersion, Canary, CanarySample, CanaryShare, Change,
+    Accepts, Agent, AgentSettings, AgentVersion, Canary, CanarySample, CanaryShare, Card, Change,
     Deployed, Deployment, Program, Rollback, Unpin,
 };
 pub use audit::{AuditCosignature, AuditHead, AuditLine, AuditProof};

@@ -46,39 +46,45 @@ pub(crate) async fn list_agents(call: &Call) -> Answer<Json<Page<Agent>>> {
         .map(|text| name("tenant", text))
         .transpose()?;
     let state = query.state.as_deref().map(known_state).transpose()?;
-    let after: Option<Address> = query
-        .cursor
-        .as_deref()
-        .map(str::parse)
-        .transpose()
-        .map_err(|_error| super::page::bad_cursor())?;
     let node = call.node()?;
+    let found = select(node, tenant, query.cursor.as_deref(), limit, |record| {
+        let is_wanted = state.is_none_or(|wanted| {
+            let port = node.tree.gateway.routes().get(&record.address);
+            convert::agent_state(node, record, port.as_deref()) == wanted
+        });
+        is_wanted.then(|| convert::agent(node, record))
+    })
+    .await?;
+    Ok(Json(page(found, limit, |agent| {
+        format!("{}/{}", agent.tenant, agent.name)
+    })))
+}
+
+/// The items for the agents of this node behind `cursor`: more than `limit` if there is another page.
+pub(super) async fn select<T>(
+    node: &Permitted,
+    tenant: Option<TenantId>,
+    cursor: Option<&str>,
+    limit: usize,
+    item_of: impl Fn(&AgentRecord) -> Option<T>,
+) -> Answer<Vec<T>> {
+    let after = cursor.map(str::parse::<Address>).transpose();
     let mut found = Vec::new();
     let mut next = PageOf {
         tenant,
-        after,
+        after: after.map_err(|_error| super::page::bad_cursor())?,
         // One more shows whether there is another page.
         limit: limit + 1,
     };
     while found.len() <= limit {
         let records = node.tree.registry.page(next.clone()).await?;
-        let is_last = records.len() < next.limit;
         next.after = records.last().map(|record| record.address.clone());
-        let is_wanted = |record: &&AgentRecord| {
-            state.is_none_or(|wanted| {
-                let port = node.tree.gateway.routes().get(&record.address);
-                convert::agent_state(node, record, port.as_deref()) == wanted
-            })
-        };
-        let wanted = records.iter().filter(is_wanted);
-        found.extend(wanted.map(|record| convert::agent(node, record)));
-        if is_last {
+        found.extend(records.iter().filter_map(&item_of));
+        if records.len() < next.limit {
             break;
         }
     }
-    Ok(Json(page(found, limit, |agent| {
-        format!("{}/{}", agent.tenant, agent.name)
-    })))
+    Ok(found)
 }
 
 fn known_state(text: &str) -> Answer<&'static str> {

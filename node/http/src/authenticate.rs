@@ -33,6 +33,7 @@ use super::{
     limits::{Budget, LimitStatus, set_headers},
     permit::HandlerContext,
     problem::Failure,
+    protocols::Translated,
 };
 
 /// Prefix of API keys.
@@ -282,7 +283,10 @@ async fn known_caller(
         kind == LimitClass::Emergency
             && context.may_on(&caller, PolicyAction::Freeze, ResourceId::Cluster)
     };
-    if let Err(soon) = context.limits().request(&budget, kind, context.now_ns())
+    let is_counted =
+        kind == LimitClass::Message && request.extensions().get::<Translated>().is_some();
+    if !is_counted
+        && let Err(soon) = context.limits().request(&budget, kind, context.now_ns())
         && !is_exempt()
     {
         return (Failure::from(soon).into_response(), vec![soon.status()]);

@@ -152,6 +152,15 @@ impl Call {
         extract::parse(&self.json)
     }
 
+    /// Reads JSON in the schema of another product; empty if the operation has no body.
+    pub(crate) async fn foreign_json(&self) -> Answer<Bytes> {
+        if self.operation.body.is_none() {
+            return Ok(Bytes::new());
+        }
+        let body = std::mem::take(&mut *self.unread.lock().unwrap_or_else(PoisonError::into_inner));
+        extract::json_body(&self.context, self.operation, self.headers(), body).await
+    }
+
     /// Reads a body that is not JSON. That can take minutes, so the permit is checked again afterwards.
     pub(crate) async fn upload(&self, bytes_max: usize) -> Answer<Bytes> {
         let Some(Content::Bytes(media_type)) = self.operation.body.map(|body| body.content) else {

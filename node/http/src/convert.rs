@@ -299,6 +299,8 @@ fn settings(version: &Version) -> types::AgentSettings {
             .collect(),
         topics: words(&version.triggers.topics),
         entities: version.entities.map(Into::into),
+        description: version.card.description.clone(),
+        input_schema: version.card.input_schema.clone(),
     }
 }
 

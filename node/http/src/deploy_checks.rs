@@ -98,6 +98,7 @@ pub(super) async fn checked(
     let triggers = triggers(&body, unix_ms(context.now()))?;
     let canary = body.canary.map(canary).transpose()?;
     let idle_after_ms = body.idle_after_ms.map(idle_time).transpose()?;
+    let card = crate::cards::checked(body.description.clone(), body.input_schema.clone()).await?;
     let entities = body
         .entities
         .map(types::EntitySettings::terms)
@@ -151,6 +152,7 @@ pub(super) async fn checked(
         triggers,
         entities,
         idle_after_ms,
+        card,
         canary,
         force: body.force,
     };

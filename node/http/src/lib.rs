@@ -29,6 +29,8 @@
 //!   agents, deploy, deploy_checks ... agents and their deployments
 //!   messages, traces, trace_search, dead_letters, dead_letter_batches, logs, log_search ... messages and what happened to them
 //!   runs .................. runs, promises and approvals
+//!   cards ................. what callers learn about agents
+//!   protocols ............. OpenAI's API, MCP and A2A, as requests of this API
 //!   external .............. secrets, models, tools and webhooks
 //!   remote ................ enrolment tokens, sessions and groups of remote agents
 //!   websocket ............. messages of a session, for browsers
@@ -82,6 +84,7 @@ mod authenticate;
 mod authority;
 mod backup;
 mod call;
+mod cards;
 mod cluster;
 mod connection;
 mod connection_limit;
@@ -138,6 +141,7 @@ mod plan;
 mod problem;
 mod problems;
 mod programs;
+mod protocols;
 mod remote;
 mod reply_stream;
 pub mod report;

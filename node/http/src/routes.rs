@@ -21,7 +21,7 @@ use crate::{
     },
     actors, agent_changes, agents, audit, authority, backup,
     call::Call,
-    cluster, console, dead_letter_batches, dead_letters, departures, deploy,
+    cards, cluster, console, dead_letter_batches, dead_letters, departures, deploy,
     dispatch::dispatch,
     drain, entities,
     external::{deliveries, grants, hooks, models, secrets, tools},
@@ -31,7 +31,7 @@ use crate::{
     placement,
     plan::{self, Plan},
     problem::{Answer, Failure},
-    problems, programs,
+    problems, programs, protocols,
     remote::{enrollment_tokens, groups, sessions, terminations},
     reply_stream, run_stream, runs, subscriptions, telemetry, timers, topics, trace_search, traces,
     traffic, websocket,
@@ -85,6 +85,14 @@ pub(super) fn respond(call: &Call) -> BoxFuture<'_, Answer<Response>> {
         "show_program" => read(call, programs::show_program),
         "list_agents" => read(call, agents::list_agents),
         "get_agent" => read(call, agents::get_agent),
+        "list_cards" => read(call, cards::list_cards),
+        "get_card" => read(call, cards::get_card),
+        "list_openai_models"
+        | "create_chat_completion"
+        | "call_mcp"
+        | "get_a2a_card"
+        | "get_only_a2a_card"
+        | "call_a2a" => read(call, protocols::translate),
         "list_keys" => read(call, kv::list_keys),
         "get_key" => read(call, kv::get_key),
         "list_timers" => read(call, timers::list_timers),

@@ -41,6 +41,7 @@ use super::{
     observe::observe,
     own_wakes::absorb_own_wakes,
     permit::HandlerContext,
+    protocols::InnerRoutes,
     request_body::{Exchange, Kept},
     routes::routes,
     write_timeout::WriteTimeout,
@@ -91,7 +92,7 @@ async fn serve_until_stopped(
     }
     // Serves requests that other nodes forward, until this function returns.
     let (outer, inner) = routers(&context);
-    let _api = ApiService::start(&app, &context, inner);
+    let _api = ApiService::start(&app, &context, inner.clone());
     drop(held_calls);
     let connections = TaskTracker::new();
     let end = CancellationToken::new();
@@ -102,6 +103,7 @@ async fn serve_until_stopped(
     };
     let server = Arc::new(Server {
         router: outer,
+        inner: InnerRoutes(inner),
         context,
         app: Arc::clone(&app),
         tasks,
@@ -135,7 +137,7 @@ async fn serve_until_stopped(
     connections.wait().await;
 }
 
-/// All routes with their middleware: for clients, with the console; and for the console and other members, with the login.
+/// All routes with their middleware: for clients, with the console; and for the console, translations and other members, with the login.
 fn routers(context: &Arc<HandlerContext>) -> (Router, Router) {
     let api = routes(|_| true).layer(from_fn_with_state(Arc::clone(context), authenticate));
     let finish = |routes: Router<Arc<HandlerContext>>| {
@@ -160,6 +162,7 @@ fn routers(context: &Arc<HandlerContext>) -> (Router, Router) {
 
 struct Server {
     router: Router,
+    inner: InnerRoutes,
     context: Arc<HandlerContext>,
     app: Arc<App>,
     tasks: Tasks,
@@ -223,7 +226,7 @@ impl Server {
         shown: Option<Arc<Presented>>,
         open_request: OpenRequest,
     ) -> impl Future<Output = Result<Response<Body>, Infallible>> + Send + use<> {
-        let router = self.router.clone();
+        let (router, inner) = (self.router.clone(), self.inner.clone());
         let limit = self.app.config.api.request_timeout;
         let tasks = self.tasks.clone();
         async move {
@@ -232,6 +235,7 @@ impl Server {
             let body = Kept::new(body);
             let mut request = Request::from_parts(head, Body::new(body.clone()));
             request.extensions_mut().insert(Peer(peer));
+            request.extensions_mut().insert(inner);
             shown.and_then(|shown| request.extensions_mut().insert(shown));
             let answer = router.oneshot(request).await?;
             if !is_stream(&answer) {

@@ -102,6 +102,7 @@ impl Rig {
             triggers: Triggers::default(),
             entities: None,
             idle_after_ms: None,
+            card: caxton_actors::ports::Card::default(),
             canary: None,
             force: false,
         };

@@ -1,11 +1,11 @@
 //! Rows of the table `agents`. Version 1 is a record. Version 2 is a record and the environments of its versions, in the
-//! same order. Version 3 adds triggers, formats of keys and canaries, and version 5 entities and idle times.
+//! same order. Version 3 adds triggers, formats of keys and canaries, version 5 entities and idle times, and version 6 cards.
 //!
 //! A record is written in the lowest version that can describe it, so that an older node can open the store.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use caxton_actors::ports::{AgentRecord, Canary, CanaryResult, LedgerError, StateFormat};
+use caxton_actors::ports::{AgentRecord, Canary, CanaryResult, Card, LedgerError, StateFormat};
 use caxton_capabilities::{EntityId, EntityTerms, Topic, Triggers};
 use serde::{Deserialize, Serialize};
 
@@ -19,6 +19,8 @@ const WITH_ENVIRONMENTS: u8 = 2;
 const WITH_ADDITIONS: u8 = 3;
 /// The version of rows that end with [`Entities`]. No release has written version 4.
 const WITH_ENTITIES: u8 = 5;
+/// The version of rows that end with the cards, by the number of their version.
+const WITH_CARDS: u8 = 6;
 
 /// What version 5 adds to a record. The maps are by the number of the version.
 #[derive(Default, PartialEq, Serialize, Deserialize)]
@@ -109,7 +111,17 @@ pub(super) fn encode_agent(record: &AgentRecord) -> Result<Vec<u8>, LedgerError>
     let environments = record.versions.iter().map(|version| &version.environment);
     let (environments, additions): (Vec<_>, _) = (environments.collect(), Additions::of(record));
     let entities = Entities::of(record);
-    if entities != Entities::default() {
+    let described = record
+        .versions
+        .iter()
+        .filter(|one| one.card != Card::default());
+    let cards: BTreeMap<_, _> = described.map(|one| (one.number, &one.card)).collect();
+    if !cards.is_empty() {
+        encode_as(
+            WITH_CARDS,
+            &(record, environments, additions, entities, cards),
+        )
+    } else if entities != Entities::default() {
         encode_as(WITH_ENTITIES, &(record, environments, additions, entities))
     } else if additions != Additions::default() {
         encode_as(WITH_ADDITIONS, &(record, environments, additions))
@@ -123,14 +135,15 @@ pub(super) fn encode_agent(record: &AgentRecord) -> Result<Vec<u8>, LedgerError>
 /// Decodes the record of an agent, whose sequence is not part of the row.
 pub(super) fn decode_agent(row: &[u8]) -> Result<AgentRecord, RowError> {
     let (version, body) = match row.split_first() {
-        Some((&version @ (WITH_ENVIRONMENTS | WITH_ADDITIONS | WITH_ENTITIES), body)) => {
-            (version, body)
-        }
-        Some((&found, _)) if found > WITH_ENTITIES => {
+        Some((
+            &version @ (WITH_ENVIRONMENTS | WITH_ADDITIONS | WITH_ENTITIES | WITH_CARDS),
+            body,
+        )) => (version, body),
+        Some((&found, _)) if found > WITH_CARDS => {
             return Err(RowError::Version {
                 table: TABLE,
                 found,
-                known: WITH_ENTITIES,
+                known: WITH_CARDS,
             });
         }
         _ => return decode(TABLE, row),
@@ -143,10 +156,17 @@ pub(super) fn decode_agent(row: &[u8]) -> Result<AgentRecord, RowError> {
             (additions, rest) = postcard::take_from_bytes(rest).ok()?;
             additions.add_to(&mut record);
         }
-        if version == WITH_ENTITIES {
+        if version >= WITH_ENTITIES {
             let entities: Entities;
             (entities, rest) = postcard::take_from_bytes(rest).ok()?;
             entities.add_to(&mut record);
+        }
+        if version == WITH_CARDS {
+            let mut cards: BTreeMap<u64, Card>;
+            (cards, rest) = postcard::take_from_bytes(rest).ok()?;
+            for version in &mut record.versions {
+                version.card = cards.remove(&version.number).unwrap_or_default();
+            }
         }
         (rest.is_empty() && environments.len() == record.versions.len()).then_some(())?;
         for (version, environment) in record.versions.iter_mut().zip(environments) {
@@ -230,13 +250,23 @@ mod tests {
     }
 
     #[test]
+    fn cards_follow_in_version_6() {
+        let mut record = released();
+        record.versions[0].card.description = Some("a".to_owned());
+        let tail = b"\x01\x00\x00\x00\x00\x00\x00\x00\x00\x00\x01\x01\x01\x01a\x00";
+        let expected = [&[6][..], &RELEASED[1..], tail].concat();
+        assert_eq!(encode_agent(&record).unwrap(), expected);
+        assert_eq!(decode_agent(&expected), Ok(record));
+    }
+
+    #[test]
     fn rows_of_newer_versions_are_reported_and_not_read() {
         // What a node does that knows only version 1.
         let row = encode_agent(&configured()).unwrap();
         let error = decode::<AgentRecord>(TABLE, &row).unwrap_err();
         assert!(error.to_string().contains("newer version"), "{error}");
-        let newer = [&[6][..], &row[1..]].concat();
-        let (table, found, known) = (TABLE, 6, 5);
+        let newer = [&[7][..], &row[1..]].concat();
+        let (table, found, known) = (TABLE, 7, 6);
         assert_eq!(
             decode_agent(&newer),
             Err(RowError::Version {

@@ -6,6 +6,7 @@ const KEPT: usize = 20;
 fn deployment(program: u8) -> Deployment {
     Deployment {
         idle_after_ms: None,
+        card: Card::default(),
         address: "acme/one".parse().unwrap(),
         by: "operator:admin".parse().unwrap(),
         program: Digest([program; 32]),

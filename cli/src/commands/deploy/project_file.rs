@@ -33,6 +33,8 @@ const FIELDS: &[&str] = &[
     "idle_after",
     "expire_after",
     "journal",
+    "description",
+    "input_schema",
 ];
 const ACCEPTS_FIELDS: &[&str] = &["senders", "performatives", "rate", "signed"];
 
@@ -58,6 +60,8 @@ pub(crate) struct ProjectFile {
     /// 0 for `never`. If it is absent, the agent keeps that of its current version.
     pub(super) idle_after_ms: Option<u64>,
     pub(super) journal: Option<bool>,
+    pub(super) description: Option<String>,
+    pub(super) input_schema: Option<String>,
 }
 
 /// A problem and its line, from 1.
@@ -115,6 +119,8 @@ impl Reader<'_> {
             name: self.text(table, "name"),
             program: program.unwrap_or_default(),
             build: self.text(table, "build"),
+            description: self.text(table, "description"),
+            input_schema: self.text(table, "input_schema"),
             services: self.list(table, "services"),
             protocols: self.list(table, "protocols"),
             rights: self.list(table, "rights"),

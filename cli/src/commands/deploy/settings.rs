@@ -119,6 +119,14 @@ impl Overrides {
             rate: rate.filter(|rate| !rate.is_empty()),
             signed: accepts.signed || flags.accept_signed,
         };
+        let given =
+            |flag: &Option<String>, before| flag.clone().or(before).filter(|text| !text.is_empty());
+        let description = given(&flags.description, base.description);
+        let is_removed = flags.description.as_deref() == Some("");
+        let input_schema = given(
+            &flags.input_schema,
+            base.input_schema.filter(|_| !is_removed),
+        );
         Ok(Deployment {
             limits,
             protocols: replaced(base.protocols, &flags.protocols),
@@ -127,6 +135,8 @@ impl Overrides {
             schedules: self.schedules.clone().unwrap_or(base.schedules),
             entities: entities(base.entities, flags)?,
             idle_after_ms: flags.idle_after.or(base.idle_after_ms),
+            description,
+            input_schema,
             rights: replaced(base.rights, &flags.rights),
             accepts: (accepts != Accepts::default()).then_some(accepts),
             environment: (!environment.is_empty()).then_some(environment),
@@ -233,6 +243,8 @@ pub(super) async fn of_project(
         schedules: file.schedules.clone(),
         entities: file.entities,
         idle_after_ms: file.idle_after_ms,
+        description: file.description.clone(),
+        input_schema: file.input_schema.clone(),
         accepts: Some(file.accepts.clone()),
         environment: Some(file.environment.clone()),
         ..Deployment::default()

@@ -274,6 +274,19 @@ fn messages() -> Vec<Row> {
         row("POST", paths::REPLY_STREAM, Agent, Allowed::Roles("apd"))
             .body(r#"{"to":"{tenant}/{agent}","content":"x","wait_ms":1}"#)
             .sent(),
+        row("GET", paths::CARDS, Whole, Allowed::Authenticated),
+        row("GET", paths::CARD, Agent, Allowed::Roles("apd")).sent(),
+        row("GET", paths::OPENAI_MODELS, Whole, Allowed::Authenticated),
+        row("POST", paths::OPENAI_CHAT, Agent, Allowed::Roles("apd"))
+            .body(r#"{"model":"{tenant}/{agent}","messages":[{"role":"user","content":"x"}]}"#)
+            .sent(),
+        row("POST", paths::MCP, Whole, Allowed::Authenticated)
+            .body(r#"{"jsonrpc":"2.0","id":1,"method":"tools/list"}"#),
+        row("GET", paths::A2A_ONLY_CARD, Whole, Allowed::Authenticated),
+        row("GET", paths::A2A_CARD, Agent, Allowed::Roles("apd")).sent(),
+        row("POST", paths::A2A, Agent, Allowed::Roles("apd"))
+            .body(r#"{"jsonrpc":"2.0","id":1,"method":"GetTask","params":{"id":"x"}}"#)
+            .sent(),
         row("POST", paths::TOPIC_MESSAGES, Tenant, Allowed::Roles("apd"))
             .body(r#"{"content":"x"}"#),
         row("GET", paths::TOPIC_STREAM, Tenant, Allowed::Roles("a")),

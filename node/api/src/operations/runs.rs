@@ -53,6 +53,8 @@ fn runs() -> Vec<Operation> {
             )
             .access(Access::OneOf(&[Read, Send]))
             .merged(Merge::Run)
+            // Applications ask for the results of their messages.
+            .limit(LimitClass::Message)
             .query::<RunQuery>()
             .json::<Run>(200, "The run")
             .status(503, NOT_SEARCHED),

@@ -97,7 +97,15 @@ fn only_messages_and_their_replies_use_the_limit_of_messages() {
     assert_eq!(
         ids,
         [
+            "call_a2a",
+            "call_mcp",
+            "create_chat_completion",
             "deliver_hook",
+            "get_a2a_card",
+            "get_card",
+            "get_only_a2a_card",
+            "get_run",
+            "list_openai_models",
             "deliver_promise",
             "send_message",
             "send_messages",

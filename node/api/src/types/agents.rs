@@ -79,6 +79,12 @@ pub struct Deployment {
         deserialize_with = "whole::option"
     )]
     pub idle_after_ms: Option<u64>,
+    /// What the agent does, for its callers: at most 2,000 characters. With it the agent is a tool of MCP, and is served by A2A.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub description: Option<String>,
+    /// The JSON Schema of an object, as JSON of at most 16 KiB: the arguments of that tool. It needs `description`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub input_schema: Option<String>,
     /// Run the new version beside the current one at first. Absent: it replaces the current one, also if it is the canary now.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub canary: Option<CanaryShare>,
@@ -398,6 +404,36 @@ pub struct AgentSettings {
     /// The settings of its entities; absent: it serves none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub entities: Option<EntitySettings>,
+    /// What the agent does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub description: Option<String>,
+    /// The JSON Schema of its arguments as a tool, as JSON.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub input_schema: Option<String>,
+}
+
+/// What those who may send to an agent learn about it.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+pub struct Card {
+    /// Tenant of the agent.
+    pub tenant: String,
+    /// Name of the agent.
+    pub name: String,
+    /// Its current version.
+    pub version: u64,
+    /// When it was created.
+    pub created_at: String,
+    /// What it does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub description: Option<String>,
+    /// The JSON Schema of its arguments as a tool, as JSON.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub input_schema: Option<String>,
+    /// Whether it serves entities.
+    pub has_entities: bool,
+    /// Whether its durable messages are runs.
+    pub has_journal: bool,
 }
 
 /// A version of an agent.

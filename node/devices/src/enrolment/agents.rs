@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use caxton_access::service::Author;
 use caxton_actors::{
-    ports::{Accepts, AgentRecord, PartitionId, REMOTE_PROGRAM, Version},
+    ports::{Accepts, AgentRecord, Card, PartitionId, REMOTE_PROGRAM, Version},
     registry::{Deployment, RegistryError},
 };
 use caxton_capabilities::{Address, AgentId, Name, Principal, Triggers};
@@ -152,6 +152,7 @@ impl Devices {
             entities: None,
             // Remote agents are never evicted.
             idle_after_ms: Some(0),
+            card: Card::default(),
             canary: None,
             force: false,
         };

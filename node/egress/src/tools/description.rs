@@ -59,7 +59,10 @@ impl Description {
     }
 
     /// Validates arguments against the schema. It can take a second of processor time.
-    pub(super) fn validate(&self, arguments: &Value) -> Result<(), CallFailure> {
+    ///
+    /// # Errors
+    /// They do not match it, or it cannot be used.
+    pub fn validate(&self, arguments: &Value) -> Result<(), CallFailure> {
         let validator = self.validator(arguments).map_err(|reason| {
             FailureKind::Invalid.because(format!(
                 "the schema of tool `{}` cannot be used: {reason}",

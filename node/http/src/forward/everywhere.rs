@@ -169,7 +169,9 @@ impl Forwarding {
         if *request.method() == Method::HEAD || (asked.is_empty() && missing.is_empty()) {
             return Ok(next.run(request).await);
         }
-        if let Merge::List(List::Agents | List::Tokens | List::EntitySubscriptions) = merge {
+        if let Merge::List(List::Agents | List::Cards | List::Tokens | List::EntitySubscriptions) =
+            merge
+        {
             missing.retain(|node| self.locations().may_have_agents(node));
         }
         if let Merge::List(List::Runs | List::Approvals) = merge {

@@ -40,7 +40,7 @@ impl Order for List {
             Self::Nodes | Self::EntitySubscriptions | Self::Runs | Self::Approvals => {
                 Some(cursor.to_owned())
             }
-            Self::Agents | Self::Tokens => Some(agent_key(cursor)),
+            Self::Agents | Self::Cards | Self::Tokens => Some(agent_key(cursor)),
             Self::DeadLetters | Self::Traces => {
                 let (at, id) = cursor.split_once('-')?;
                 Some(format!("{at:0>20}-{id}"))
@@ -61,7 +61,7 @@ impl Order for List {
         let age = |field: &str| Some(u64::MAX - u64::try_from(time(field)?.as_millisecond()).ok()?);
         match self {
             Self::Nodes => text("name").map(str::to_owned),
-            Self::Agents => Some(format!("{}/{}", text("tenant")?, text("name")?)),
+            Self::Agents | Self::Cards => Some(format!("{}/{}", text("tenant")?, text("name")?)),
             Self::EntitySubscriptions => Some(format!("{} {}", text("topic")?, text("entity")?)),
             Self::Tokens => text("agent").map(str::to_owned),
             Self::Runs => Some(format!("{:016x}-{}", age("started_at")?, text("id")?)),

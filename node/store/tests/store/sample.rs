@@ -114,6 +114,7 @@ pub(crate) fn writes(of: u8, writes: &[(&str, Option<&[u8]>)]) -> Settlement {
 pub(crate) fn record(of: u8, address: &str) -> AgentRecord {
     let owner: Principal = "operator:alice".parse().unwrap();
     let version = Version {
+        card: caxton_actors::ports::Card::default(),
         idle_after_ms: None,
         entities: None,
         number: 1,

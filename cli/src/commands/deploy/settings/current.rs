@@ -72,6 +72,8 @@ pub(super) fn repeated(settings: AgentSettings, agent: &Address) -> Deployment {
         topics: settings.topics,
         schedules: settings.schedules,
         entities: settings.entities,
+        description: settings.description,
+        input_schema: settings.input_schema,
         environment: Some(settings.environment),
         ..Deployment::default()
     }
@@ -161,6 +163,8 @@ pub(crate) async fn deploy_keeping(
 /// Whether a change removed a setting that no flag names.
 pub(super) fn is_lost(change: &Change, flags: &SettingFlags) -> bool {
     if change.field == "idle_after_ms"
+        || (flags.description.is_some() && change.field == "description")
+        || (flags.input_schema.is_some() && change.field == "input_schema")
         || (flags.no_entities && change.field.starts_with("entities."))
     {
         return false;

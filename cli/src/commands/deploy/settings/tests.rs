@@ -40,6 +40,8 @@ fn last_word_of_a_schedule_is_its_zone_unless_it_is_a_weekday() {
 
 fn current() -> AgentSettings {
     AgentSettings {
+        description: None,
+        input_schema: None,
         limits: BTreeMap::from([("cpu".to_owned(), 2_000), ("wall".to_owned(), 9_000)]),
         protocols: words("request"),
         services: words("money"),

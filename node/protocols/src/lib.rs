@@ -1,0 +1,13 @@
+//! The protocols of other products, so that their clients work with Caxton. This crate only translates, and has no authority.
+//!
+//! ```text
+//! agents       an application calls an agent by OpenAI's API, MCP or A2A; each becomes requests of the REST API
+//! chat         the responses of OpenAI's chat completions
+//! json         reads fields, and writes events
+//! ```
+#![forbid(unsafe_code)]
+#![expect(missing_docs, reason = "a name that needs no comment has none")]
+
+pub mod agents;
+mod chat;
+mod json;
