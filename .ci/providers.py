@@ -5,8 +5,11 @@ Tests decide the order of events with gates instead of times. A gate is closed u
 | request | response |
 |---|---|
 | `/v1/chat/completions`, `/v1/messages` | `answer(TEXT)` for the last turn. If tools are offered to a user's turn, a call of the first |
-| the same with `tokens=N` in that turn | N pieces ` w0`, ` w1`, …; in a repeated request ` r0`, ` r1`, … |
+| the same with `tokens=N` in that turn | N pieces ` w0`, ` w1`, …; in a repeated request ` r0`, ` r1`, …, unless the turn has `same` |
 | the same with `gate=NAME` | a stream stops in its middle, the first time, until the gate opens |
+| the same with `item=TEXT` | a call has that item instead of `pen` |
+| the same with a `response_format` | `{"item": "pen"}` |
+| `/v1/embeddings` | for each text the vector `[LENGTH, 0.1]` |
 | `/echo` | the method, the headers and the body of the request |
 | `/status/N`, `/bytes/N`, `/redirect` | that status; that many bytes; a redirect to `/echo` |
 | `/live/NAME` | `first €` but for its last byte, and when the gate opens that byte and ` second` |
@@ -25,7 +28,6 @@ from typing import Any
 from urllib.parse import unquote
 
 WAIT_SECONDS_MAX = 240
-ARGUMENTS = {"item": "pen"}
 
 changed = threading.Condition()
 seen: list[str] = []
@@ -59,11 +61,15 @@ class Prompt:
         is_result = last["role"] == "tool" or "tool_result" in json.dumps(last)
         tool = (request.get("tools") or [{}])[0]
         self.tool: str | None = None if is_result else tool.get("function", tool).get("name")
+        self.arguments = {"item": self.text.partition("item=")[2] or "pen"}
+        self.is_structured = "response_format" in request
 
     def pieces(self) -> Iterator[str]:
         tokens, gate = re.search(r"tokens=(\d+)", self.text), re.search(r"gate=([\w-]+)", self.text)
-        letter = "r" if self.is_repeated else "w"
+        letter = "r" if self.is_repeated and "same" not in self.text else "w"
         pieces = [f" {letter}{n}" for n in range(int(tokens[1]))] if tokens else ["answer(", f"{self.text})"]
+        if self.is_structured:
+            pieces = [json.dumps(self.arguments)]
         for number, piece in enumerate(pieces):
             if gate and not self.is_repeated and number == len(pieces) // 2:
                 wait_for(f"/open/{gate[1]}")
@@ -78,7 +84,7 @@ OPENAI_USAGE = {"prompt_tokens": 3, "completion_tokens": 2, "total_tokens": 5}
 
 
 def openai_calls(prompt: Prompt) -> list[dict[str, Any]]:
-    function = {"name": prompt.tool, "arguments": json.dumps(ARGUMENTS)}
+    function = {"name": prompt.tool, "arguments": json.dumps(prompt.arguments)}
     return [{"index": 0, "id": "call_1", "type": "function", "function": function}]
 
 
@@ -121,7 +127,7 @@ def anthropic_head() -> dict[str, Any]:
 
 def anthropic_message(prompt: Prompt) -> dict[str, Any]:
     if prompt.tool:
-        call = {"type": "tool_use", "id": "toolu_1", "name": prompt.tool, "input": ARGUMENTS}
+        call = {"type": "tool_use", "id": "toolu_1", "name": prompt.tool, "input": prompt.arguments}
         return {**anthropic_head(), "content": [call], "stop_reason": "tool_use"}
     return {
         **anthropic_head(),
@@ -136,7 +142,7 @@ def anthropic_events(prompt: Prompt) -> Iterator[str]:
 
     if prompt.tool:
         block: dict[str, Any] = {"type": "tool_use", "id": "toolu_1", "name": prompt.tool, "input": {}}
-        deltas = ({"type": "input_json_delta", "partial_json": letter} for letter in json.dumps(ARGUMENTS))
+        deltas = ({"type": "input_json_delta", "partial_json": letter} for letter in json.dumps(prompt.arguments))
     else:
         block = {"type": "text", "text": ""}
         deltas = ({"type": "text_delta", "text": piece} for piece in prompt.pieces())
@@ -199,6 +205,9 @@ class Handler(BaseHTTPRequestHandler):
         match path.split("/")[1:]:
             case ["v1", "chat", "completions"] | ["v1", "messages"]:
                 self.complete(json.loads(body), is_openai="chat" in path)
+            case ["v1", "embeddings"]:
+                texts = enumerate(json.loads(body)["input"])
+                self.respond_json({"data": [{"index": index, "embedding": [len(text), 0.1]} for index, text in texts]})
             case ["echo"]:
                 headers = {name.lower(): value for name, value in self.headers.items()}
                 self.respond_json(

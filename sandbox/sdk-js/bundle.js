@@ -33,6 +33,9 @@ const WEB_GLOBAL = new RegExp(
     '(Readable|Writable|Transform|TextDecoder|TextEncoder)Stream|\\w+QueuingStrategy|DOMException|structuredClone|atob|btoa)\\b',
 );
 
+/** A use of src/engine/process.js. */
+const PROCESS_GLOBAL = /\bprocess\??\.env\b/;
+
 const WAY_OUT = 'Use a package that runs in browsers, or run this code as a remote agent.';
 
 /**
@@ -64,6 +67,7 @@ export async function bundle(agent, imports) {
     caxton: join(SDK, 'index.js'),
     'caxton-program': realpathSync(agent),
     'caxton-web': join(SDK, WEB_GLOBAL.test(alone.code) ? 'src/engine/web.js' : 'src/no-external.js'),
+    'caxton-process': join(SDK, PROCESS_GLOBAL.test(alone.code) ? 'src/engine/process.js' : 'src/no-external.js'),
   };
   for (const [name, absent] of Object.entries(OPTIONAL)) own[`caxton-${name}`] = join(SDK, absent);
   const joined = await build(root, join(SDK, 'src/component.js'), (path) => {

@@ -59,7 +59,9 @@ def deployment(agent):
     try:
         run("./build.sh", folder=project(agent))
         limits = ["--limit", "memory_bytes=128MiB"] if agent == "python-anthropic" else []
-        caxton("agent", "deploy", agent, "--no-build", "--entities", "--right", f"http {BASE}", *limits)
+        options = ["--right", "model default", "--env", "REGION=eu"]
+        caxton("agent", "deploy", agent, "--no-build", "--entities", "--right", f"http {BASE}", *limits, *options)
+        caxton("model", "add", "default", "--provider", "openai", "--model", "mock", "--url", f"{BASE}/v1")
         caxton("secret", "set", "key", "--stdin", "--host", BASE, input="example-key")
         caxton("secret", "grant", "key", "--to", agent)
     except AssertionError as error:
@@ -99,9 +101,16 @@ RESULTS = {
         **dict.fromkeys(["ai-tools", "ai-stream"], "answer(pen: 1.20)"),
         "zod": "true,false",
         "collect": "2,4",
+        **dict.fromkeys(["own-responses", "own-responses-stream", "own-chat-stream"], "answer(NAME)"),
+        **dict.fromkeys(["own-anthropic-stream", "own-ai-history"], "answer(NAME)"),
+        **dict.fromkeys(["own-ai-tools", "own-ai-stream"], "answer(pen: 1.20)"),
+        "own-ai-object": "pen",
+        "own-embeddings": "1,2,3,0.1",
+        "own-missing": "true",
+        "variable": "eu",
     },
     **dict.fromkeys(
-        PYTHON, dict.fromkeys(["model", "model-stream", "model-async", "model-async-stream"], "answer(NAME)")
+        PYTHON, dict.fromkeys(["model", "model-stream", "model-async", "model-async-stream", "own"], "answer(NAME)")
     ),
 }
 RESULTS[PYTHON[0]] = {

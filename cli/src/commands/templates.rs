@@ -232,6 +232,8 @@ const JS_SDK: &[File] = copies!("sdk-js" => "sdk":
     "src/contract.d.ts",
     "src/engine/globals.js",
     "src/engine/jobs.js",
+    "src/engine/process.js",
+    "src/model-keys.js",
     "src/engine/promise.js",
     "src/engine/web.js",
     "src/errors.js",

@@ -149,6 +149,7 @@ pub(crate) const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "caxton-files",
             "caxton-keys",
             "caxton-metadata",
+            "caxton-protocols",
             "caxton-sandbox",
             "caxton-store",
         ],

@@ -36,6 +36,14 @@ impl ResponseHead {
         self.chunk(&json!({ "content": text }), None)
     }
 
+    /// The chunk without choices that follows the last one.
+    pub(crate) fn usage_chunk(&self, usage: &Value) -> String {
+        event(&with(
+            self.document("chat.completion.chunk", &[]),
+            json!({ "usage": usage }),
+        ))
+    }
+
     pub(crate) fn chunk(&self, delta: &Value, finish_reason: Option<&str>) -> String {
         let choice = json!({ "index": 0, "delta": delta, "finish_reason": finish_reason });
         event(&self.document("chat.completion.chunk", &[choice]))

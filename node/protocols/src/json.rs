@@ -42,3 +42,11 @@ pub(crate) fn shown(text: &str) -> String {
 pub(crate) fn event(data: &Value) -> String {
     format!("data: {data}\n\n")
 }
+
+/// An event that is named after its `type`.
+pub(crate) fn named_event(kind: &str, fields: Value) -> String {
+    format!(
+        "event: {kind}\n{}",
+        event(&with(serde_json::json!({ "type": kind }), fields))
+    )
+}

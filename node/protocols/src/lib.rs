@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! agents       an application calls an agent by OpenAI's API, MCP or A2A; each becomes requests of the REST API
+//! models       a program calls a model of its node with a provider's library; each request becomes a prompt
 //! chat         the responses of OpenAI's chat completions
 //! json         reads fields, and writes events
 //! ```
@@ -11,3 +12,4 @@
 pub mod agents;
 mod chat;
 mod json;
+pub mod models;

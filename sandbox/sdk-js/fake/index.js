@@ -13,8 +13,13 @@
 // - conversations.js: the interaction protocols that a node enforces.
 // - authority.js: records how an agent uses its authority. A test can deny such calls.
 
+import { MODEL_KEYS } from '../src/model-keys.js';
+
 export { Diverged } from './calls.js';
 export { Refused } from './conversations.js';
 export { message, publication, schedule } from './messages.js';
 export { Node } from './node.js';
 export { Stuck } from './tasks.js';
+
+// As on a node, a provider's client needs no key in the code.
+for (const [name, key] of Object.entries(MODEL_KEYS)) process.env[name] ??= key;

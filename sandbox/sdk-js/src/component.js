@@ -3,6 +3,8 @@
 import './engine/globals.js';
 // bundle.js resolves this to engine/web.js, or to nothing if the program needs none of its globals.
 import 'caxton-web';
+// The same for engine/process.js.
+import 'caxton-process';
 
 import { ask } from 'caxton:agent/calls@0.1.0';
 import * as kv from 'caxton:agent/kv@0.1.0';

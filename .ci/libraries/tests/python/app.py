@@ -12,7 +12,7 @@ import httpx
 import httpx2
 import requests
 from caxton import tasks
-from client import complete, complete_async, stream, stream_async
+from client import complete, complete_async, own, stream, stream_async
 
 
 async def text(url):
@@ -119,6 +119,7 @@ CASES = {
         for case in (echoed, statuses, timeouts, live, parallel, many, race, journal, cancel, files, native)
     },
     "model": complete,
+    "own": own,
     "model-stream": stream,
     "model-async": complete_async,
     "model-async-stream": stream_async,

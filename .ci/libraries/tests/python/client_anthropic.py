@@ -1,6 +1,7 @@
 from anthropic import Anthropic, AsyncAnthropic
 from caxton import secret_placeholder
 
+OWN = Anthropic()
 TOOLS = [{"name": "price", "input_schema": {"type": "object"}}]
 
 
@@ -31,3 +32,9 @@ async def stream_async(base, text):
         assert (await events.get_final_message()).content[0].input == {"item": "pen"}
     async with client.messages.stream(**prompt(text)) as events:
         return await events.get_final_text()
+
+
+def own(_, text):
+    with Anthropic().messages.stream(**prompt("tool"), tools=TOOLS) as events:
+        assert events.get_final_message().content[0].input == {"item": "pen"}
+    return OWN.messages.create(**prompt(text)).content[0].text

@@ -1,6 +1,8 @@
 from caxton import secret_placeholder
 from openai import AsyncOpenAI, OpenAI
 
+OWN = OpenAI()
+
 
 def settings(base):
     return {"api_key": secret_placeholder("key"), "base_url": f"{base}/v1"}
@@ -26,3 +28,10 @@ async def complete_async(base, text):
 async def stream_async(base, text):
     async with AsyncOpenAI(**settings(base)).chat.completions.stream(**prompt(text)) as events:
         return (await events.get_final_completion()).choices[0].message.content
+
+
+def own(_, text):
+    assert [item.embedding[0] for item in OWN.embeddings.create(model="mock", input=["a", "bc"]).data] == [1, 2]
+    with OpenAI().responses.stream(model="default", input=text) as events:
+        assert events.get_final_response().output_text == f"answer({text})"
+    return OWN.responses.create(model="mock", input=text).output_text

@@ -1,8 +1,8 @@
 // Each message is `CASE BASE_URL NAME`. The name keeps the requests of one test apart at the mock.
 
-import { createOpenAI } from '@ai-sdk/openai';
+import { createOpenAI, openai as aiOpenai } from '@ai-sdk/openai';
 import Anthropic from '@anthropic-ai/sdk';
-import { generateText, stepCountIs, streamText, tool } from 'ai';
+import { Output, embed, generateText, stepCountIs, streamText, tool } from 'ai';
 import { type Message, secretPlaceholder, sendPart, tasks } from 'caxton';
 import OpenAI from 'openai';
 import { z } from 'zod';
@@ -35,6 +35,39 @@ async function stream(base: string, content: string) {
   }
   return answer;
 }
+
+// These reach the node's model, which its provider calls `mock`.
+const [ownOpenai, ownAnthropic] = [new OpenAI(), new Anthropic()];
+const loop = (prompt: string) => ({ model: aiOpenai('mock'), prompt, tools, stopWhen: stepCountIs(3) });
+
+const OWN_CASES: typeof CASES = {
+  'own-responses': async (_, input) => (await ownOpenai.responses.create({ model: 'mock', input })).output_text,
+  'own-responses-stream': async (_, input) =>
+    (await ownOpenai.responses.stream({ model: 'default', input }).finalResponse()).output_text,
+  'own-chat-stream': (_, name) => ownOpenai.chat.completions.stream(prompt(name)).finalContent(),
+  'own-anthropic-stream': (_, name) => ownAnthropic.messages.stream(prompt(name)).finalText(),
+  'own-ai-tools': async (_, name) => (await generateText(loop(name))).text,
+  'own-ai-stream': async (_, name) => streamText(loop(name)).text,
+  async 'own-ai-history'(_, content) {
+    const first = streamText({ model: aiOpenai('mock'), prompt: 'first' });
+    const messages = [{ role: 'user' as const, content: 'first' }, ...(await first.response).messages];
+    return (await generateText({ model: aiOpenai('mock'), messages: [...messages, { role: 'user', content }] })).text;
+  },
+  async 'own-ai-object'(_, prompt) {
+    const output = Output.object({ schema: z.object({ item: z.string() }) });
+    return (await generateText({ model: aiOpenai('mock'), prompt, output })).output.item;
+  },
+  async 'own-embeddings'() {
+    const { data } = await ownOpenai.embeddings.create({ model: 'mock', input: ['a', 'bc'] });
+    const { embedding } = await embed({ model: aiOpenai.embedding('mock'), value: 'def' });
+    return [...data.map((item) => item.embedding[0]), ...embedding].join();
+  },
+  'own-missing': (_, name) =>
+    ownAnthropic.messages
+      .create({ ...prompt(name), model: 'absent' })
+      .catch((error) => error instanceof Anthropic.NotFoundError && error.message.includes('may use: default')),
+  variable: async () => process.env.REGION,
+};
 
 const CASES: Record<string, (base: string, name: string) => Promise<unknown>> = {
   web: resultsOf,
@@ -97,5 +130,5 @@ const CASES: Record<string, (base: string, name: string) => Promise<unknown>> = 
 
 export default async function handle(message: Message) {
   const [name, ...values] = message.text.split(' ');
-  return message.reply('inform', String(await CASES[name](values[0], values[1])));
+  return message.reply('inform', String(await (CASES[name] ?? OWN_CASES[name])(values[0], values[1])));
 }

@@ -7,6 +7,7 @@ mod commands;
 mod hooks;
 mod http;
 mod keys;
+mod libraries;
 mod models;
 mod receipts;
 mod retries;

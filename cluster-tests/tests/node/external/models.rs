@@ -9,7 +9,7 @@ use futures_util::future::try_join_all;
 use super::{Site, contains};
 use crate::node::{binary, shell::succeed};
 
-async fn with_model(settings: &str, flags: &str) -> Result<Site> {
+pub(super) async fn with_model(settings: &str, flags: &str) -> Result<Site> {
     let site = Site::with(settings).await?;
     site.sh("echo model-key-1 | caxton secret set key --stdin --host URL")?;
     site.sh(&format!(

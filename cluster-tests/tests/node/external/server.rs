@@ -51,6 +51,8 @@ struct State {
     holds_new_calls: bool,
     /// The responses to the next requests with such a key.
     refusals: Vec<String>,
+    /// The number of the only access token that `/oauth/mcp` accepts.
+    token: u32,
 }
 
 pub(crate) struct Server {
@@ -133,6 +135,10 @@ impl Server {
         let refusal = response(status, &format!("retry-after: {retry_after}\r\n"), body);
         self.state
             .send_modify(|state| state.refusals = vec![refusal; calls]);
+    }
+
+    pub(crate) fn revoke_token(&self) {
+        self.state.send_modify(|state| state.token += 1);
     }
 
     pub(crate) fn change_tool(&self) {
@@ -226,6 +232,26 @@ async fn serve(mut stream: BufReader<TcpStream>, state: watch::Sender<State>) ->
                 .unwrap_or_default(),
         ),
         "/v1/chat/completions" => complete(&request)?,
+        // `shop client:client-secret-1`, encoded as a form and in base 64.
+        "/oauth/token"
+            if request.header("authorization") == "Basic c2hvcCtjbGllbnQ6Y2xpZW50LXNlY3JldC0x" =>
+        {
+            document(
+                200,
+                &json!({ "access_token": format!("access-token-{}", state.borrow().token), "token_type": "Bearer" }),
+            )
+        }
+        "/oauth/token" => document(
+            401,
+            &json!({ "error": "invalid_client", "error_description": request.header("authorization") }),
+        ),
+        "/oauth/mcp"
+            if request.header("authorization")
+                == format!("Bearer access-token-{}", state.borrow().token) =>
+        {
+            mcp(&request, false)?
+        }
+        "/oauth/mcp" => response(401, "", ""),
         "/mcp" => mcp(&request, state.borrow().has_changed_tool)?,
         _ => response(
             200,

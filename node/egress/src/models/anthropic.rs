@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::{
     draft::{Draft, arguments, items, number, text},
     opaque::{extend_block, is_opaque_block, plain_id},
-    prompt::{Role, Turn},
+    prompt::{Format, Prompt, Role, ToolChoice, Turn},
     request::Outgoing,
 };
 
@@ -46,8 +46,29 @@ pub(super) fn request(outgoing: &Outgoing<'_>) -> Value {
         "tools": (!prompt.tools.is_empty()).then(|| tools.collect::<Value>()),
         "max_tokens": prompt.tokens_max,
         "temperature": prompt.temperature,
+        "top_p": prompt.options.top_p,
+        "stop_sequences": Some(&prompt.options.stop).filter(|stop| !stop.is_empty()),
+        "tool_choice": tool_choice(prompt),
+        "output_config": match &prompt.options.format {
+            Format::Schema { schema, .. } => json!({ "format": { "type": "json_schema", "schema": schema } }),
+            Format::Text | Format::Json => Value::Null,
+        },
         "stream": is_streamed,
     })
+}
+
+fn tool_choice(prompt: &Prompt) -> Value {
+    let is_single = prompt.options.has_single_call;
+    match &prompt.options.tool_choice {
+        _ if prompt.tools.is_empty() => Value::Null,
+        ToolChoice::Auto if !is_single => Value::Null,
+        ToolChoice::Auto => json!({ "type": "auto", "disable_parallel_tool_use": true }),
+        ToolChoice::None => json!({ "type": "none" }),
+        ToolChoice::Required => json!({ "type": "any", "disable_parallel_tool_use": is_single }),
+        ToolChoice::Tool(name) => {
+            json!({ "type": "tool", "name": name, "disable_parallel_tool_use": is_single })
+        }
+    }
 }
 
 fn blocks(turn: &Turn, outgoing: &Outgoing<'_>) -> Vec<Value> {
@@ -57,7 +78,10 @@ fn blocks(turn: &Turn, outgoing: &Outgoing<'_>) -> Vec<Value> {
         ];
     }
     let text = |text: &str, _phase| json!({ "type": "text", "text": text });
-    outgoing.blocks(turn, text, |call| json!({ "type": "tool_use", "id": plain_id(&call.id), "name": call.name, "input": call.object() }))
+    let images = turn.images.iter();
+    let images = images.map(|image| json!({ "type": "image", "source": { "type": "base64", "media_type": image.media_type, "data": image.base64 } }));
+    let rest = outgoing.blocks(turn, text, |call| json!({ "type": "tool_use", "id": plain_id(&call.id), "name": call.name, "input": call.object() }));
+    images.chain(rest).collect()
 }
 
 /// Reads a whole response, or one event of a stream.

@@ -3,6 +3,7 @@
 mod anthropic;
 mod dialect;
 mod draft;
+mod embeddings;
 mod errors;
 mod generation;
 mod ollama;
@@ -15,6 +16,7 @@ mod responses;
 mod tests;
 
 pub(crate) use dialect::Dialects;
+pub use embeddings::Embeddings;
 pub use generation::Generation;
-pub use prompt::{Completion, Prompt, Role, ToolCall, Turn};
+pub use prompt::{Completion, Format, Image, Options, Prompt, Role, ToolCall, ToolChoice, Turn};
 pub use request::{Model, Provider, check_fields, thinking_tokens};

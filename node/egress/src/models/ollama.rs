@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 use super::{
     draft::{Draft, arguments, items, number, text},
     opaque::gather,
-    prompt::Turn,
+    prompt::{Format, ToolChoice, Turn},
     request::Outgoing,
 };
 
@@ -22,10 +22,24 @@ pub(super) fn request(outgoing: &Outgoing<'_>) -> Value {
             .temperature
             .map(|value| ("temperature".to_owned(), value.into())),
     );
+    let stop = Some(prompt.options.stop.clone()).filter(|stop| !stop.is_empty());
+    options.extend(stop.map(|stop| ("stop".to_owned(), stop.into())));
+    options.extend(
+        prompt
+            .options
+            .top_p
+            .map(|value| ("top_p".to_owned(), value.into())),
+    );
+    let has_tools = !prompt.tools.is_empty() && prompt.options.tool_choice != ToolChoice::None;
     json!({
         "model": model.name,
         "messages": prompt.turns.iter().map(|turn| message(turn, outgoing)).collect::<Value>(),
-        "tools": (!prompt.tools.is_empty()).then(|| prompt.functions()),
+        "tools": has_tools.then(|| prompt.functions()),
+        "format": match &prompt.options.format {
+            Format::Text => Value::Null,
+            Format::Json => "json".into(),
+            Format::Schema { schema, .. } => schema.clone(),
+        },
         "options": options,
         "stream": is_streamed,
         // Otherwise the server drops what exceeds its window, before and during the completion.
@@ -47,6 +61,10 @@ fn message(turn: &Turn, outgoing: &Outgoing<'_>) -> Value {
             .find(|call| call.id == *id)
             .map_or("", |call| &call.name);
         return json!({ "role": role, "content": turn.text, "tool_name": name });
+    }
+    if !turn.images.is_empty() {
+        let images: Vec<_> = turn.images.iter().map(|image| &image.base64).collect();
+        return json!({ "role": role, "content": turn.text, "images": images });
     }
     let calls = turn.tool_calls.iter();
     let calls =

@@ -6,7 +6,7 @@ use super::{
     dialect::ToolsVia,
     draft::{Draft, arguments, items, number, text},
     opaque::{gather, plain_id},
-    prompt::{ToolCall, Turn},
+    prompt::{Format, ToolCall, Turn},
     request::Outgoing,
 };
 
@@ -31,6 +31,17 @@ pub(super) fn request(outgoing: &Outgoing<'_>) -> Value {
         "reasoning_effort": (has_tools && dialect.tools == ToolsVia::ChatWithoutReasoning).then_some("none"),
         maximum: prompt.tokens_max,
         "temperature": prompt.temperature,
+        "top_p": prompt.options.top_p,
+        "stop": Some(&prompt.options.stop).filter(|stop| !stop.is_empty()),
+        "tool_choice": prompt.tool_choice(|name| json!({ "type": "function", "function": { "name": name } })),
+        "parallel_tool_calls": prompt.parallel_calls(),
+        "response_format": match &prompt.options.format {
+            Format::Text => Value::Null,
+            Format::Json => json!({ "type": "json_object" }),
+            Format::Schema { name, schema, is_strict } => {
+                json!({ "type": "json_schema", "json_schema": { "name": name, "schema": schema, "strict": is_strict } })
+            }
+        },
         "stream": is_streamed,
         "stream_options": (*is_streamed && !dialect.lacks_stream_options).then(|| json!({ "include_usage": true })),
     })
@@ -54,6 +65,14 @@ fn message(turn: &Turn, outgoing: &Outgoing<'_>) -> Value {
     let role = turn.role.as_str();
     match &turn.tool_call_id {
         Some(id) => json!({ "role": role, "content": turn.text, "tool_call_id": plain_id(id) }),
+        None if !turn.images.is_empty() => {
+            let images = turn.images.iter().map(
+                |image| json!({ "type": "image_url", "image_url": { "url": image.data_url() } }),
+            );
+            let text =
+                (!turn.text.is_empty()).then(|| json!({ "type": "text", "text": turn.text }));
+            json!({ "role": role, "content": images.chain(text).collect::<Value>() })
+        }
         None if turn.tool_calls.is_empty() => json!({ "role": role, "content": turn.text }),
         None => {
             let calls: Value = turn.tool_calls.iter().map(call).collect();

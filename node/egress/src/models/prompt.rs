@@ -46,9 +46,23 @@ impl ToolCall {
     }
 
     /// The arguments as an object, which is empty if the model has written something else.
-    pub(super) fn object(&self) -> Value {
+    #[must_use]
+    pub fn object(&self) -> Value {
         let parsed = serde_json::from_str(&self.arguments).ok();
         parsed.filter(Value::is_object).unwrap_or_else(|| json!({}))
+    }
+}
+
+/// SECURITY: never a URL, which the provider would fetch for a program that has no right to it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Image {
+    pub media_type: String,
+    pub base64: String,
+}
+
+impl Image {
+    pub(super) fn data_url(&self) -> String {
+        format!("data:{};base64,{}", self.media_type, self.base64)
     }
 }
 
@@ -56,6 +70,8 @@ impl ToolCall {
 pub struct Turn {
     pub role: Role,
     pub text: String,
+    /// Only in a turn of the user. They precede its text.
+    pub images: Vec<Image>,
     pub tool_calls: Vec<ToolCall>,
     /// The call that a turn of a tool answers.
     pub tool_call_id: Option<String>,
@@ -67,6 +83,57 @@ pub struct Prompt {
     pub tools: Vec<Description>,
     pub tokens_max: u64,
     pub temperature: Option<f64>,
+    pub options: Options,
+}
+
+/// What a prompt demands of its completion. A provider that cannot follow one of these gets no request.
+#[derive(Clone, Default, PartialEq, Debug)]
+pub struct Options {
+    pub tool_choice: ToolChoice,
+    /// Whether the model may request only one call.
+    pub has_single_call: bool,
+    pub format: Format,
+    /// Texts that end the completion.
+    pub stop: Vec<String>,
+    pub top_p: Option<f64>,
+}
+
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub enum ToolChoice {
+    #[default]
+    Auto,
+    None,
+    /// Any of the tools.
+    Required,
+    Tool(String),
+}
+
+/// The format of a completion's text.
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub enum Format {
+    #[default]
+    Text,
+    /// Any JSON object.
+    Json,
+    /// `is_strict` is OpenAI's, which then accepts only a subset of JSON Schema.
+    Schema {
+        name: String,
+        schema: Value,
+        is_strict: bool,
+    },
+}
+
+impl Turn {
+    #[must_use]
+    pub const fn new(role: Role, text: String) -> Self {
+        Self {
+            role,
+            text,
+            images: Vec::new(),
+            tool_calls: Vec::new(),
+            tool_call_id: None,
+        }
+    }
 }
 
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
@@ -78,6 +145,17 @@ pub struct Completion {
     /// As the provider reports them, if it does.
     pub input_tokens: Option<u64>,
     pub output_tokens: Option<u64>,
+}
+
+impl Completion {
+    /// Those of the input and of the output; 0 if they are unknown.
+    #[must_use]
+    pub fn tokens(&self) -> (u64, u64) {
+        (
+            self.input_tokens.unwrap_or(0),
+            self.output_tokens.unwrap_or(0),
+        )
+    }
 }
 
 impl Prompt {
@@ -94,12 +172,44 @@ impl Prompt {
             .is_some_and(|value| !(0.0..=2.0).contains(&value))
         {
             "the temperature must be 0 to 2"
+        } else if self
+            .turns
+            .iter()
+            .any(|turn| turn.role != Role::User && !turn.images.is_empty())
+        {
+            "only a turn of the user can have images"
+        } else if !self.has_chosen_tool() {
+            "the choice of a tool needs that tool in the prompt"
         } else if self.tokens_max == 0 {
             "the maximum of tokens must be at least 1"
         } else {
             return Ok(());
         };
         Err(FailureKind::Invalid.because(reason))
+    }
+
+    fn has_chosen_tool(&self) -> bool {
+        match &self.options.tool_choice {
+            ToolChoice::Auto | ToolChoice::None => true,
+            ToolChoice::Required => !self.tools.is_empty(),
+            ToolChoice::Tool(name) => self.tools.iter().any(|tool| tool.name == *name),
+        }
+    }
+
+    /// The choice in OpenAI's words; `null` if the request needs none.
+    pub(super) fn tool_choice(&self, named: impl Fn(&str) -> Value) -> Value {
+        match &self.options.tool_choice {
+            _ if self.tools.is_empty() => Value::Null,
+            ToolChoice::Auto => Value::Null,
+            ToolChoice::None => "none".into(),
+            ToolChoice::Required => "required".into(),
+            ToolChoice::Tool(name) => named(name),
+        }
+    }
+
+    /// `Some(false)` if the model must not request several calls.
+    pub(super) fn parallel_calls(&self) -> Option<bool> {
+        (self.options.has_single_call && !self.tools.is_empty()).then_some(false)
     }
 
     /// Renames the tools as providers require. Returns each new name with the old one.
@@ -114,9 +224,14 @@ impl Prompt {
             }
             names.push((name.clone(), std::mem::replace(&mut tool.name, name)));
         }
-        for call in self.turns.iter_mut().flat_map(|turn| &mut turn.tool_calls) {
-            let known = names.iter().find(|(_, old)| *old == call.name);
-            call.name = known.map_or_else(|| plain_name(&call.name), |(new, _)| new.clone());
+        let chosen = match &mut self.options.tool_choice {
+            ToolChoice::Tool(name) => Some(name),
+            _ => None,
+        };
+        let calls = self.turns.iter_mut().flat_map(|turn| &mut turn.tool_calls);
+        for name in calls.map(|call| &mut call.name).chain(chosen) {
+            let known = names.iter().find(|(_, old)| old == name);
+            *name = known.map_or_else(|| plain_name(name), |(new, _)| new.clone());
         }
         names
     }

@@ -13,7 +13,7 @@ use super::{
     ollama,
     opaque::{Opaque, Phase, TextPlace},
     openai,
-    prompt::{Prompt, ToolCall, Turn},
+    prompt::{Format, Options, Prompt, ToolCall, ToolChoice, Turn},
     responses,
 };
 use crate::{
@@ -22,7 +22,7 @@ use crate::{
     fetch::IDEMPOTENCY_KEY,
     headers::{ServerHeaders, names_credential},
     mask::{Masker, SecretValue},
-    tools::schema,
+    tools::{Description, schema},
 };
 
 /// A stream has some 200 bytes around each token, so it may be this many times larger than its text.
@@ -92,7 +92,7 @@ pub fn thinking_tokens(fields: &Map<String, Value>) -> Option<u64> {
     fields.get("thinking")?.get("budget_tokens")?.as_u64()
 }
 
-fn merge(into: &mut Map<String, Value>, patch: &Map<String, Value>) {
+pub(super) fn merge(into: &mut Map<String, Value>, patch: &Map<String, Value>) {
     for (name, value) in patch {
         match (into.get_mut(name), value) {
             (_, Value::Null) => drop(into.remove(name)),
@@ -192,42 +192,73 @@ impl Outgoing<'_> {
         document.to_string()
     }
 
-    fn endpoint(&self) -> Destination {
-        let (version, operation) = match self.protocol() {
-            Provider::OpenAi => ("/v1", "/chat/completions"),
-            Provider::OpenAiResponses => ("/v1", "/responses"),
-            Provider::Anthropic => ("/v1", "/messages"),
-            Provider::Ollama => ("/api", "/chat"),
+    /// Refuses an option that the protocol lacks: its server would ignore it.
+    fn check_options(&self) -> Result<(), CallFailure> {
+        let Options {
+            tool_choice,
+            format,
+            stop,
+            ..
+        } = &self.prompt.options;
+        let is_forced = matches!(tool_choice, ToolChoice::Required | ToolChoice::Tool(_));
+        let reason = match self.protocol() {
+            Provider::OpenAiResponses if !stop.is_empty() => {
+                "OpenAI's Responses has no stop sequences"
+            }
+            Provider::Anthropic if *format == Format::Json => {
+                "Anthropic needs a schema for a completion in JSON"
+            }
+            Provider::Ollama if is_forced || self.prompt.parallel_calls().is_some() => {
+                "Ollama cannot demand a tool call, or limit their number"
+            }
+            _ => return Ok(()),
         };
-        let base = self.model.base.url.path().trim_end_matches('/');
-        let base = base
-            .strip_suffix(operation)
-            .or_else(|| base.strip_suffix("/chat/completions"))
-            .unwrap_or(base);
+        Err(FailureKind::Invalid.because(reason))
+    }
+}
+
+impl Model {
+    const fn is_of_openai(&self) -> bool {
+        matches!(self.provider, Provider::OpenAi | Provider::OpenAiResponses)
+    }
+
+    /// The URL of an operation, such as `/embeddings`.
+    pub(super) fn endpoint(&self, operation: &str) -> Destination {
+        let version = if self.provider == Provider::Ollama {
+            "/api"
+        } else {
+            "/v1"
+        };
+        let base = self.base.url.path().trim_end_matches('/');
+        let mut whole = [operation, "/chat/completions"].into_iter();
+        let base = whole.find_map(|end| base.strip_suffix(end)).unwrap_or(base);
         // Servers with OpenAI's protocol have many prefixes.
-        let has_version =
-            base.ends_with(version) || (self.model.is_of_openai() && !base.is_empty());
-        let mut endpoint = self.model.base.clone();
+        let has_version = base.ends_with(version) || (self.is_of_openai() && !base.is_empty());
+        let mut endpoint = self.base.clone();
         endpoint
             .url
             .set_path(&[base, if has_version { "" } else { version }, operation].concat());
         endpoint
     }
 
-    fn headers(&self, idempotency_key: &str) -> Result<HeaderMap, CallFailure> {
-        let is_anthropic = self.model.provider == Provider::Anthropic;
+    pub(super) fn request_headers(&self, idempotency_key: &str) -> Result<HeaderMap, CallFailure> {
+        let is_anthropic = self.provider == Provider::Anthropic;
         let usual = if is_anthropic {
             (HeaderName::from_static("x-api-key"), "")
         } else {
             (header::AUTHORIZATION, "Bearer ")
         };
-        let mut headers = self.model.headers.with(self.model.key.as_deref(), usual)?;
+        let mut headers = self.headers.with(self.key.as_deref(), usual)?;
         headers.insert(
             header::CONTENT_TYPE,
             HeaderValue::from_static("application/json"),
         );
-        let key = format!("{idempotency_key}{}", self.dialect.key_suffix());
-        headers.extend(key.parse().ok().map(|key| (IDEMPOTENCY_KEY, key)));
+        headers.extend(
+            idempotency_key
+                .parse()
+                .ok()
+                .map(|key| (IDEMPOTENCY_KEY, key)),
+        );
         if is_anthropic {
             headers
                 .entry("anthropic-version")
@@ -236,27 +267,30 @@ impl Outgoing<'_> {
         Ok(headers)
     }
 
-    fn refusal(&self, status: StatusCode, wait: Option<&str>, body: &str) -> CallFailure {
+    /// The failure for a response to a request with these tools.
+    pub(super) fn refusal(
+        &self,
+        status: StatusCode,
+        wait: Option<&str>,
+        body: &str,
+        tools: &[Description],
+    ) -> CallFailure {
         let document = serde_json::from_str(body).unwrap_or_default();
         let error = error_in(&document);
         let message = error.map_or_else(|| body.to_owned(), message_of);
-        let wait = wait
+        let pause = wait
             .map(|wait| format!(" (retry-after: {wait})"))
             .unwrap_or_default();
-        let tool = tool_named(&message, &self.prompt.tools)
-            .map(|tool| format!(" about the tool `{}`", tool.name));
+        let tool =
+            tool_named(&message, tools).map(|tool| format!(" about the tool `{}`", tool.name));
         let reason = format!(
-            "the model's server answers {status}{wait}{}: {}",
+            "the model's server answers {status}{pause}{}: {}",
             tool.unwrap_or_default(),
             message.trim()
         );
-        kind_of(status, error.unwrap_or(&Value::Null)).because(self.model.masker.text(&reason))
-    }
-}
-
-impl Model {
-    const fn is_of_openai(&self) -> bool {
-        matches!(self.provider, Provider::OpenAi | Provider::OpenAiResponses)
+        kind_of(status, error.unwrap_or(&Value::Null))
+            .because(self.masker.text(&reason))
+            .of_response(status, wait)
     }
 
     /// Sends a prompt, and returns when the server has accepted it.
@@ -294,10 +328,18 @@ impl Model {
             opaque: opaque.collect(),
         };
         loop {
+            outgoing.check_options()?;
+            let operation = match outgoing.protocol() {
+                Provider::OpenAi => "/chat/completions",
+                Provider::OpenAiResponses => "/responses",
+                Provider::Anthropic => "/messages",
+                Provider::Ollama => "/chat",
+            };
             let request = Request {
                 method: Method::POST,
-                to: &outgoing.endpoint(),
-                headers: outgoing.headers(idempotency_key)?,
+                to: &self.endpoint(operation),
+                headers: self
+                    .request_headers(&[idempotency_key, &outgoing.dialect.key_suffix()].concat())?,
                 body: outgoing.body().into(),
                 masker: self.masker.clone(),
                 bytes_max: bytes_max.saturating_mul(if is_streamed { STREAM_OVERHEAD } else { 1 }),
@@ -327,12 +369,12 @@ impl Model {
             {
                 Some(next) => outgoing.dialect = next,
                 None => {
-                    let failure = outgoing.refusal(status, wait.as_deref(), &body);
+                    let failure = self.refusal(status, wait.as_deref(), &body, &prompt.tools);
                     // The server may have changed.
                     if failure.kind == FailureKind::Invalid {
                         client.dialects.set(known_as, Dialect::default());
                     }
-                    return Err(failure.of_response(status, wait.as_deref()));
+                    return Err(failure);
                 }
             }
         }

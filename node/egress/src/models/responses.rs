@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::{
     draft::{Draft, MESSAGE_SEPARATOR, arguments, items, number, text},
     opaque::{Phase, is_opaque_block, plain_id},
-    prompt::Turn,
+    prompt::{Format, Turn},
     request::Outgoing,
 };
 
@@ -27,6 +27,16 @@ pub(super) fn request(outgoing: &Outgoing<'_>) -> Value {
         "tools": (!prompt.tools.is_empty()).then(|| tools.collect::<Value>()),
         "max_output_tokens": prompt.tokens_max,
         "temperature": prompt.temperature,
+        "top_p": prompt.options.top_p,
+        "tool_choice": prompt.tool_choice(|name| json!({ "type": "function", "name": name })),
+        "parallel_tool_calls": prompt.parallel_calls(),
+        "text": match &prompt.options.format {
+            Format::Text => Value::Null,
+            Format::Json => json!({ "format": { "type": "json_object" } }),
+            Format::Schema { name, schema, is_strict } => {
+                json!({ "format": { "type": "json_schema", "name": name, "schema": schema, "strict": is_strict } })
+            }
+        },
         "stream": outgoing.is_streamed,
         "store": false,
         "include": (!dialect.lacks_encrypted_reasoning).then_some(["reasoning.encrypted_content"]),
@@ -40,6 +50,12 @@ fn input(turn: &Turn, outgoing: &Outgoing<'_>) -> Vec<Value> {
         ];
     }
     let role = turn.role.as_str();
+    if !turn.images.is_empty() {
+        let images = turn.images.iter().map(|image| json!({ "type": "input_image", "image_url": image.data_url(), "detail": "auto" }));
+        let text =
+            (!turn.text.is_empty()).then(|| json!({ "type": "input_text", "text": turn.text }));
+        return vec![json!({ "role": role, "content": images.chain(text).collect::<Value>() })];
+    }
     if turn.tool_calls.is_empty() {
         return vec![json!({ "role": role, "content": turn.text })];
     }

@@ -10,17 +10,13 @@ use crate::{
 };
 
 mod incomplete;
+mod options;
 mod reasoning;
 
 const KEY: &str = "sk-0123456789";
 
 fn turn(role: Role, text: &str) -> Turn {
-    Turn {
-        role,
-        text: text.to_owned(),
-        tool_calls: Vec::new(),
-        tool_call_id: None,
-    }
+    Turn::new(role, text.to_owned())
 }
 
 fn call(id: &str, arguments: &str) -> ToolCall {
@@ -53,6 +49,7 @@ fn prompt() -> Prompt {
         }],
         tokens_max: 9,
         temperature: None,
+        options: Options::default(),
     }
 }
 

@@ -26,6 +26,7 @@ use tokio::{
 };
 
 use super::{
+    libraries::library_request,
     record::Record,
     retries::{Retries, retry_after},
     run_budget::Charge,
@@ -87,6 +88,8 @@ pub(crate) struct Caller {
     /// Set when its step of the run has begun.
     pub(crate) task: Option<OpenTask>,
     pub(crate) charge: Arc<Charge>,
+    /// Whether a library has received the head of its response.
+    pub(crate) has_responded: AtomicBool,
 }
 
 /// Which call of its reaction a call is. Calls are counted for each target, because a repeated reaction may add others: it has
@@ -273,7 +276,14 @@ impl Call<'_> {
         let _places = self.service.admit(&self.caller.address.tenant)?;
 
         let work = async {
+            let is_of_library = library_request(&request).is_some();
             match request {
+                ExternalCall::Fetch(request) if is_of_library => {
+                    Box::pin(self.serve_library(request, false)).await
+                }
+                ExternalCall::FetchStream(request) if is_of_library => {
+                    Box::pin(self.serve_library(request, true)).await
+                }
                 ExternalCall::Fetch(request) => self.fetch(request).await,
                 ExternalCall::FetchStream(request) => self.fetch_stream(request).await,
                 ExternalCall::Complete(prompt) => Box::pin(self.complete(prompt, false)).await,

@@ -9,6 +9,7 @@
 //!     retries               when it is repeated
 //!     authorize, secrets    its rights, and the secrets that it uses; both write audit events
 //!     http, models, tools   what each kind adds; `caxton_egress` speaks their protocols
+//!     libraries             HTTP requests of providers' libraries, which are calls of models
 //!   record       its hop in the trace, and its metrics
 //! service      what all calls of a node share
 //!   values       values of secrets: unsealed or read from files, and cached
@@ -25,6 +26,7 @@ mod budgets;
 mod call;
 mod http;
 mod journaled;
+mod libraries;
 mod models;
 mod open_calls;
 mod record;

@@ -1,6 +1,6 @@
 //! Calls of language models: their rights, keys and budgets.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use caxton_access::{
     service::InForce,
@@ -9,17 +9,58 @@ use caxton_access::{
 use caxton_capabilities::{Action, Address, CallFacts, ExternalKind, Name, PolicyAction};
 use caxton_egress::{
     CallFailure, Destination, FailureKind, Masker, SecretValue,
-    models::{self, Model, Role, ToolCall, Turn},
+    models::{self, Embeddings, Model, Options, Role, ToolCall, Turn},
     tools::Description,
 };
 use caxton_sandbox::{self as sandbox, ExternalEvent};
 use serde_json::json;
+use tokio::time::timeout;
 
-use super::{approvals::ShownCall, call::Call};
+use super::{
+    approvals::ShownCall,
+    budgets::Reservation,
+    call::{Call, late},
+};
 
 /// The estimate before a call, and after one whose server reports no figures.
-fn tokens_of(bytes: usize) -> u64 {
+pub(super) fn tokens_of(bytes: usize) -> u64 {
     bytes.div_ceil(4) as u64
+}
+
+/// A model that one call may use, by the access state of its start.
+pub(super) struct PermittedModel {
+    in_force: Arc<InForce>,
+    name: Address,
+    row: ModelRow,
+}
+
+/// Where the text of a completion goes while the model writes it.
+pub(super) trait Output: Send {
+    fn is_streamed(&self) -> bool;
+
+    /// How long the program waits for each piece.
+    fn pause_max(&self) -> Duration {
+        Duration::MAX
+    }
+
+    fn pass_on(&mut self, text: String) -> impl Future<Output = Result<(), CallFailure>> + Send;
+}
+
+/// The output for the contract's own interface.
+struct TextEvents<'a> {
+    call: &'a Call<'a>,
+    is_streamed: bool,
+}
+
+impl Output for TextEvents<'_> {
+    fn is_streamed(&self) -> bool {
+        self.is_streamed
+    }
+
+    async fn pass_on(&mut self, text: String) -> Result<(), CallFailure> {
+        self.call.emit(ExternalEvent::Text(text)).await;
+        Ok(())
+    }
 }
 
 impl Call<'_> {
@@ -95,54 +136,97 @@ impl Call<'_> {
         })
     }
 
-    pub(super) async fn complete(
+    /// The model with this name, if the agent may send it what `show` returns.
+    pub(super) fn permit_model(
         &self,
-        prompt: sandbox::Prompt,
-        is_streamed: bool,
-    ) -> Result<ExternalEvent, CallFailure> {
-        let (agent, in_force) = (&self.caller.address, self.service.access.in_force());
+        model: &str,
+        show: impl FnOnce() -> ShownCall,
+    ) -> Result<PermittedModel, CallFailure> {
+        let in_force = self.service.access.in_force();
         let (name, right) = (
-            self.named(ExternalKind::Model, &prompt.model)?,
-            self.right(Action::Model, &prompt.model)?,
+            self.named(ExternalKind::Model, model)?,
+            self.right(Action::Model, model)?,
         );
-        self.authorize(
-            &in_force,
-            Some(&right),
-            (PolicyAction::Execute, ExternalKind::Model, &prompt.model),
-            None,
-        )?;
+        let request = (PolicyAction::Execute, ExternalKind::Model, model);
+        self.authorize(&in_force, Some(&right), request, None)?;
         let missing = || {
             FailureKind::NotFound.because(format!(
                 "model `{name}` does not exist: `caxton model add` adds it"
             ))
         };
-        let row = in_force.access.models.get(&name).ok_or_else(missing)?;
-        let request = (PolicyAction::Execute, ExternalKind::Model, &*prompt.model);
-        self.require_approval(
-            request,
-            CallFacts::Model {
-                name: &prompt.model,
-            },
-            || shown(&prompt),
-        )?;
-        let estimate = tokens_of(prompt.bytes());
-        let mut prompt = converted(prompt, row.tokens_max)?;
+        let row = in_force
+            .access
+            .models
+            .get(&name)
+            .ok_or_else(missing)?
+            .clone();
+        self.require_approval(request, CallFacts::Model { name: model }, show)?;
+        Ok(PermittedModel {
+            in_force,
+            name,
+            row,
+        })
+    }
+
+    /// Reserves the input and the longest output in the budgets of the run and of the day.
+    fn reserve(
+        &self,
+        model: &PermittedModel,
+        input: u64,
+        output: u64,
+    ) -> Result<Reservation<'_>, CallFailure> {
         let charge = &self.caller.charge;
-        let output = charge.reserve_tokens(estimate, prompt.tokens_max)?;
-        let reservation = self
-            .service
-            .reserve((&name, row), agent, estimate, output)
-            .inspect_err(|_| charge.set_tokens(0))?;
+        let output = charge.reserve_tokens(input, output)?;
+        let reserved = self.service.reserve(
+            (&model.name, &model.row),
+            &self.caller.address,
+            input,
+            output,
+        );
+        reserved.inspect_err(|_| charge.set_tokens(0))
+    }
+
+    /// Replaces a reservation by what the call has cost; `None` if it was free.
+    fn settle(&self, reservation: Reservation<'_>, tokens: Option<u64>) {
+        self.caller.charge.set_tokens(tokens.unwrap_or_default());
+        reservation.settle(tokens);
+    }
+
+    /// Providers bill no request that they have refused. After other failures only the input is known to count.
+    fn settle_failure(
+        &self,
+        reservation: Reservation<'_>,
+        input: u64,
+        failure: CallFailure,
+    ) -> CallFailure {
+        let may_be_billed = matches!(failure.kind, FailureKind::Failed | FailureKind::TooLarge);
+        self.settle(reservation, may_be_billed.then_some(input));
+        failure
+    }
+
+    /// Completes a prompt of about `estimate` tokens. The result has both counts of tokens.
+    pub(super) async fn generate(
+        &self,
+        permitted: &PermittedModel,
+        mut prompt: models::Prompt,
+        estimate: u64,
+        output: &mut impl Output,
+    ) -> Result<models::Completion, CallFailure> {
+        let PermittedModel {
+            in_force,
+            name,
+            row,
+        } = permitted;
+        let (is_streamed, pause_max) = (output.is_streamed(), output.pause_max());
+        prompt.tokens_max = prompt.tokens_max.min(row.tokens_max);
+        prompt.check()?;
+        let reservation = self.reserve(permitted, estimate, prompt.tokens_max)?;
         let is_shortened = reservation.output_max < prompt.tokens_max;
         prompt.tokens_max = reservation.output_max;
-        let settle = |tokens: Option<u64>| {
-            charge.set_tokens(tokens.unwrap_or_default());
-            reservation.settle(tokens);
-        };
         let started = async {
             let (model, client) = (
-                self.model(&in_force, &name, row).await?,
-                self.service.client(&agent.tenant),
+                self.model(in_force, name, row).await?,
+                self.service.client(&name.tenant),
             );
             let (left, thinking) = (prompt.tokens_max, models::thinking_tokens(&model.fields));
             if let Some(thinking) = thinking.filter(|thinking| is_shortened && left <= *thinking) {
@@ -155,58 +239,107 @@ impl Call<'_> {
                 .generate(&client, prompt, is_streamed, &self.idempotency_key(), size)
                 .await
         };
-        let mut generation = match started.await {
+        let mut generation = match timeout(pause_max, started)
+            .await
+            .map_err(|_late| late(pause_max))?
+        {
             Ok(generation) => generation,
-            Err(failure) => {
-                // Providers bill no request that they have refused. After other failures only the prompt is known to count.
-                let may_be_billed =
-                    matches!(failure.kind, FailureKind::Failed | FailureKind::TooLarge);
-                settle(may_be_billed.then_some(estimate));
-                return Err(failure);
-            }
+            Err(failure) => return Err(self.settle_failure(reservation, estimate, failure)),
         };
         loop {
-            match generation.next().await {
-                Ok(Some(text)) if is_streamed => self.emit(ExternalEvent::Text(text)).await,
+            match timeout(pause_max, generation.next())
+                .await
+                .map_err(|_late| late(pause_max))?
+            {
+                Ok(Some(text)) if is_streamed => output.pass_on(text).await?,
                 Ok(Some(_)) => {}
                 Ok(None) => break,
                 Err(failure) => {
                     // A refusal inside a stream is as free as one in its status.
                     if matches!(failure.kind, FailureKind::Busy | FailureKind::Quota) {
-                        settle(None);
+                        self.settle(reservation, None);
                     }
                     return Err(failure);
                 }
             }
         }
-        let completion = generation.finish()?;
-        let written = completion.text.len()
-            + completion
-                .tool_calls
-                .iter()
-                .map(|call| call.arguments.len())
-                .sum::<usize>();
-        let input_tokens = completion.input_tokens.unwrap_or(estimate);
-        let output_tokens = completion.output_tokens.unwrap_or(tokens_of(written));
-        settle(Some(input_tokens.saturating_add(output_tokens)));
-        self.record
-            .set_tokens(name.to_string(), input_tokens, output_tokens);
-        let calls = completion.tool_calls.into_iter();
-        Ok(ExternalEvent::Completion(sandbox::Completion {
-            text: completion.text,
-            tool_calls: calls
-                .map(
-                    |ToolCall {
-                         id,
-                         name,
-                         arguments,
-                     }| sandbox::ToolCall {
+        let mut completion = generation.finish()?;
+        let arguments = completion
+            .tool_calls
+            .iter()
+            .map(|call| call.arguments.len());
+        let written = tokens_of(completion.text.len() + arguments.sum::<usize>());
+        let (input, written) = (
+            *completion.input_tokens.get_or_insert(estimate),
+            *completion.output_tokens.get_or_insert(written),
+        );
+        self.settle(reservation, Some(input.saturating_add(written)));
+        self.record.set_tokens(name.to_string(), input, written);
+        Ok(completion)
+    }
+
+    pub(super) async fn embed(
+        &self,
+        permitted: &PermittedModel,
+        texts: &[String],
+        dimensions: Option<u64>,
+    ) -> Result<Embeddings, CallFailure> {
+        let PermittedModel {
+            in_force,
+            name,
+            row,
+        } = permitted;
+        let estimate = tokens_of(texts.iter().map(String::len).sum());
+        let reservation = self.reserve(permitted, estimate, 0)?;
+        let embedded = async {
+            let (model, client) = (
+                self.model(in_force, name, row).await?,
+                self.service.client(&name.tenant),
+            );
+            let size = (&self.record.traffic, self.caller.limits.external_bytes);
+            model
+                .embed(&client, (texts, dimensions), &self.idempotency_key(), size)
+                .await
+        };
+        let mut embeddings = match embedded.await {
+            Ok(embeddings) => embeddings,
+            Err(failure) => return Err(self.settle_failure(reservation, estimate, failure)),
+        };
+        let input = *embeddings.input_tokens.get_or_insert(estimate);
+        self.settle(reservation, Some(input));
+        self.record.set_tokens(name.to_string(), input, 0);
+        Ok(embeddings)
+    }
+
+    pub(super) async fn complete(
+        &self,
+        prompt: sandbox::Prompt,
+        is_streamed: bool,
+    ) -> Result<ExternalEvent, CallFailure> {
+        let (model, estimate) = (
+            self.permit_model(&prompt.model, || shown(&prompt))?,
+            tokens_of(prompt.bytes()),
+        );
+        let mut output = TextEvents {
+            call: self,
+            is_streamed,
+        };
+        let completion = self
+            .generate(&model, converted(prompt)?, estimate, &mut output)
+            .await?;
+        let (input_tokens, output_tokens) = completion.tokens();
+        let call = |ToolCall {
                         id,
                         name,
                         arguments,
-                    },
-                )
-                .collect(),
+                    }| sandbox::ToolCall {
+            id,
+            name,
+            arguments,
+        };
+        Ok(ExternalEvent::Completion(sandbox::Completion {
+            text: completion.text,
+            tool_calls: completion.tool_calls.into_iter().map(call).collect(),
             stop_reason: completion.stop_reason,
             input_tokens,
             output_tokens,
@@ -232,7 +365,7 @@ fn shown(prompt: &sandbox::Prompt) -> ShownCall {
     )
 }
 
-fn converted(prompt: sandbox::Prompt, tokens_max: u64) -> Result<models::Prompt, CallFailure> {
+fn converted(prompt: sandbox::Prompt) -> Result<models::Prompt, CallFailure> {
     let turn = |turn: sandbox::Turn| Turn {
         role: match turn.role {
             sandbox::Role::System => Role::System,
@@ -241,6 +374,7 @@ fn converted(prompt: sandbox::Prompt, tokens_max: u64) -> Result<models::Prompt,
             sandbox::Role::Tool => Role::Tool,
         },
         text: turn.text,
+        images: Vec::new(),
         tool_calls: (turn.tool_calls.into_iter())
             .map(
                 |sandbox::ToolCall {
@@ -272,17 +406,15 @@ fn converted(prompt: sandbox::Prompt, tokens_max: u64) -> Result<models::Prompt,
             input_schema,
         })
     };
-    let prompt = models::Prompt {
+    Ok(models::Prompt {
         turns: prompt.turns.into_iter().map(turn).collect(),
         tools: prompt
             .tools
             .into_iter()
             .map(tool)
             .collect::<Result<_, CallFailure>>()?,
-        tokens_max: prompt
-            .max_tokens
-            .map_or(tokens_max, |own| tokens_max.min(own.into())),
+        tokens_max: prompt.max_tokens.map_or(u64::MAX, u64::from),
         temperature: prompt.temperature,
-    };
-    prompt.check().map(|()| prompt)
+        options: Options::default(),
+    })
 }

@@ -18,7 +18,7 @@ use prometheus_client::{
 };
 use tokio::time::Instant;
 
-use super::call::Caller;
+use super::{call::Caller, libraries::library_request};
 
 /// Characters of a target in a trace.
 const TARGET_CHARS_MAX: usize = 200;
@@ -126,6 +126,7 @@ pub(super) struct Record<'a> {
 impl<'a> Record<'a> {
     pub(super) fn begin(caller: &'a Caller, call: &ExternalCall) -> Self {
         let (kind, target) = match call {
+            _ if library_request(call).is_some() => ("model", "(invalid request)"),
             ExternalCall::Fetch(_) | ExternalCall::FetchStream(_) => (HTTP, "(invalid request)"),
             ExternalCall::Complete(prompt) | ExternalCall::CompleteStream(prompt) => {
                 ("model", prompt.model.as_str())

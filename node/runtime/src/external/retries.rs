@@ -4,6 +4,8 @@ use std::time::{Duration, SystemTime};
 
 use caxton_sandbox::{ExternalCall, Limits};
 
+use super::libraries::library_request;
+
 /// The first pause and the longest one. They double.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
@@ -16,8 +18,9 @@ pub(super) struct Retries {
 }
 
 impl Retries {
-    pub(super) const fn of(call: &ExternalCall, limits: &Limits) -> Self {
+    pub(super) fn of(call: &ExternalCall, limits: &Limits) -> Self {
         let max = match call {
+            _ if library_request(call).is_some() => limits.model_retries,
             ExternalCall::Complete(_) | ExternalCall::CompleteStream(_) => limits.model_retries,
             ExternalCall::Fetch(_) | ExternalCall::FetchStream(_) | ExternalCall::Tool(..) => {
                 limits.call_retries

@@ -3,6 +3,7 @@
 use caxton_actors::{agent::CallRequest, own_keys::Bytes};
 use caxton_capabilities::{Digest, Performative};
 use caxton_egress::Masker;
+use caxton_protocols::models::{is_for_node, model_in};
 use caxton_sandbox::{
     CallError, Completion, Delivery, ExternalCall, ExternalEvent, HttpResponse, Message, Tool,
     ToolCall,
@@ -32,6 +33,13 @@ pub(super) fn request_of(call: &ExternalCall, revealed: &Masker) -> Option<CallR
         );
     };
     let target = match call {
+        // The headers have the library's version and platform, which have no effect here.
+        ExternalCall::Fetch(request) | ExternalCall::FetchStream(request)
+            if is_for_node(&request.headers) =>
+        {
+            add(7, &[request.url.as_bytes(), &request.body]);
+            format!("model {}", model_in(&request.body))
+        }
         ExternalCall::Fetch(request) | ExternalCall::FetchStream(request) => {
             add(
                 0,

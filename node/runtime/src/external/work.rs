@@ -15,6 +15,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::{
     call::{Caller, Position, with_retries},
+    libraries::{self, library_request},
     stored::request_of,
 };
 use crate::messages::reply_of;
@@ -86,6 +87,9 @@ impl Work {
         match (self, &caller.task) {
             (Self::External(ExternalCall::Part(content_type, content)), _) => {
                 return caller.send_part(content_type, content).await;
+            }
+            (Self::External(request), _) if library_request(&request).is_some() => {
+                return Box::pin(libraries::respond(caller, position, request, events)).await;
             }
             (Self::External(request), _) => {
                 return with_retries(caller, position, request, events).await;

@@ -60,6 +60,7 @@ impl AgentHost {
             run: self.run.clone(),
             task: None,
             charge: budget.charge(),
+            has_responded: false.into(),
         };
         self.requests.call_out();
         self.effects()

@@ -13,6 +13,7 @@ from weakref import WeakValueDictionary
 
 from .errors import Error, Failed, cancellation_in
 from .host import Host, reacting
+from .libraries import set_variables
 from .logs import describe
 from .messages import HEALTH_CONTENT_TYPE, MIGRATE_CONTENT_TYPE, Message, Outgoing, outgoing, to_text
 
@@ -188,6 +189,7 @@ def react(instance: Instance, message: Message, host: Host) -> list[Outgoing]:
         declared = "" if instance.state_format == 1 else f',"state_format":{instance.state_format}'
         answer = message.reply("inform", f'{{"status":"ok"{declared}}}', content_type=HEALTH_CONTENT_TYPE)
         return [] if message.is_answer else [answer]
+    set_variables()
     with reacting(host):
         try:
             return outgoing(instance(message))

@@ -8,9 +8,16 @@
 
 import importlib
 import inspect
+import os
 from types import ModuleType
 
 from .hooks import after_import, in_reactions, replace
+
+_VARIABLES: dict[str, str] = {}
+"""What the imported libraries of providers need in the environment."""
+
+_NODE_KEY = "caxton-models"
+"""With this key a request is a call of the node's models. It is no secret: the agent's rights decide."""
 
 
 def install() -> None:
@@ -25,6 +32,20 @@ def install() -> None:
         after_import(name, importlib.import_module(f".{adapter}", __name__).adapt)
     for name in ("openai", "anthropic"):
         after_import(name, _repair_timeout)
+        after_import(name, _set_key)
+
+
+def set_variables() -> None:
+    """Adds what the agent's own variables lack. These replace the environment of the build when the program starts."""
+    for name, value in _VARIABLES.items():
+        os.environ.setdefault(name, value)
+
+
+def _set_key(client: ModuleType) -> None:
+    _VARIABLES[f"{client.__name__.upper()}_API_KEY"] = _NODE_KEY
+    # Anthropic's client looks for a profile in the home folder.
+    _VARIABLES["HOME"] = "/"
+    set_variables()
 
 
 def _repair_timeout(client: ModuleType) -> None:
