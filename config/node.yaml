@@ -71,6 +71,9 @@ api:
   # report a client's address (Forwarded, X-Forwarded-For).
   #trusted_proxies:
 
+  # Origins of web pages that may send messages (CORS), as https://HOST[:PORT], separated by commas.
+  #allowed_origins:
+
   # Whether operators may authenticate with P-384 certificates (caxton operator certificate --classical). If the key
   # of the web root may have leaked, set `false` on all nodes until that root is retired.
   #classical_certificates: true
@@ -96,6 +99,9 @@ api:
     # Messages sent per second with one credential, auto (1000), none, or 1 to 1000000. They do not count for
     # operator_per_minute.
     #messages_per_second: auto
+
+    # Requests per minute of one end user (auth.users), auto (60), none, or 1 to 1000000.
+    #user_per_minute: auto
 
   # A certificate of your own CA. Required in production outside a cluster. Set both certificate and key.
   tls:
@@ -138,6 +144,33 @@ auth:
     # Maps subjects to operators by exact values of immutable claims: `ada tid=…,oid=…; bob sub=auth0|…`.
     # Unset: the identities of operators (`caxton operator set`) are used, or else `sub` must be an operator's name.
     #operators:
+
+  # JSON Web Tokens of an application's end users (docs/agents/browsers.md). Such a token can only send to the entity
+  # whose id is its `sub`. Give all nodes the same settings.
+  users:
+    # The issuer, exactly as in `iss`.
+    #issuer:
+
+    # Accepted values of `aud`, up to 16 names separated by commas. None may be one of `auth.jwt` with the same issuer.
+    #audiences:
+
+    # The operator as which users send. Its roles and policies decide which agents they reach.
+    #operator:
+
+    # Accepted signature algorithms, separated by commas.
+    #algorithms: ES256, EdDSA, Ed25519, RS256, PS256
+
+    # File with the issuer's key set (JWKS), writable only by its owner. It is read again when it changes.
+    #keys_file:
+
+    # URL of the key set: https://HOST[:PORT]/PATH, without redirects. Without it and the file, it is discovered.
+    #jwks_url:
+
+    # PEM file with the only CAs that are trusted for the issuer's hosts; without it, those of the system.
+    #jwks_ca_file:
+
+    # How often the key set is fetched, 1m to 1d.
+    #jwks_refresh: 10m
 
   # Sign-in to the console with OpenID Connect (docs/operating/console.md). Give all nodes the same settings.
   oidc:

@@ -273,17 +273,11 @@ impl Logins {
         }
     }
 
-    /// The operator that `token` authenticates at `now_ms`, in Unix milliseconds. `cluster` has the identities of the
-    /// cluster's operators.
+    /// The claims of a token that is valid at `now_ms`, in Unix milliseconds.
     ///
     /// # Errors
-    /// The token is not valid, or maps to no operator.
-    pub fn identify(
-        &self,
-        token: &str,
-        cluster: &Identities,
-        now_ms: u64,
-    ) -> Result<Login, LoginError> {
+    /// The token is not valid, or there are no keys.
+    pub fn claims(&self, token: &str, now_ms: u64) -> Result<Claims, LoginError> {
         let keys = {
             let cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
             // SECURITY: an issuer that cannot be reached cannot revoke a key.
@@ -298,6 +292,21 @@ impl Logins {
                 self.wanted.notify_one();
             }
         })?;
+        Ok(claims)
+    }
+
+    /// The operator that `token` authenticates at `now_ms`, in Unix milliseconds. `cluster` has the identities of the
+    /// cluster's operators.
+    ///
+    /// # Errors
+    /// The token is not valid, or maps to no operator.
+    pub fn identify(
+        &self,
+        token: &str,
+        cluster: &Identities,
+        now_ms: u64,
+    ) -> Result<Login, LoginError> {
+        let claims = self.claims(token, now_ms)?;
         let named = claims.id.as_deref().unwrap_or(token);
         let operator = self.operator(&claims, cluster)?;
         Ok(Login {

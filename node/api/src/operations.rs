@@ -50,6 +50,8 @@ pub struct Operation {
     pub timeout: Timeout,
     /// Whether the local socket serves it.
     pub is_local: bool,
+    /// Whether end users and the pages of `api.allowed_origins` may use it.
+    pub is_for_users: bool,
     /// Whether the request has the value of a secret, which must not reach a core dump.
     pub has_secret: bool,
     /// Whether the body has a field `dry_run` too. A dry run is then answered with the usual response.
@@ -222,6 +224,8 @@ pub enum LimitClass {
     Message,
     /// Reads for a page of the console, which needs many and must not exhaust the limit of the command line.
     Page,
+    /// Any request of an end user.
+    User,
 }
 
 /// How long a request may take, in addition to `api.request_timeout`.

@@ -77,6 +77,8 @@ pub struct ApiLimits {
     pub new_agents_per_hour: Option<u32>,
     /// Messages sent per second with one credential. They do not count as requests of an operator.
     pub messages_per_second: Option<u32>,
+    /// Requests per minute of one end user.
+    pub user_per_minute: Option<u32>,
 }
 
 /// The rate limits in force on a node of this mode.
@@ -98,6 +100,7 @@ pub(super) fn limits_of(from: &mut Resolver<'_>, mode: Mode, limits: LimitSettin
         unknown_in_all_per_minute,
         new_agents_per_hour,
         messages_per_second,
+        user_per_minute,
     } = limits;
     ApiLimits {
         operator_per_minute: in_force("operator_per_minute", operator_per_minute, 100),
@@ -110,6 +113,7 @@ pub(super) fn limits_of(from: &mut Resolver<'_>, mode: Mode, limits: LimitSettin
         ),
         new_agents_per_hour: in_force("new_agents_per_hour", new_agents_per_hour, 1_000),
         messages_per_second: in_force("messages_per_second", messages_per_second, 1_000),
+        user_per_minute: in_force("user_per_minute", user_per_minute, 60),
     }
 }
 
@@ -245,17 +249,18 @@ pub struct Jwt {
     pub operators: Identities,
 }
 
-const ISSUER: &str = "auth.jwt.issuer";
-const AUDIENCES: &str = "auth.jwt.audiences";
-const KEYS_FILE: &str = "auth.jwt.keys_file";
-const JWKS_URL: &str = "auth.jwt.jwks_url";
-const JWKS_CA_FILE: &str = "auth.jwt.jwks_ca_file";
-
-/// An issuer and its audiences must be set together. The outer `None` means that a problem was reported.
-pub(super) fn jwt_of(from: &mut Resolver<'_>, jwt: JwtSettings) -> Option<Option<Jwt>> {
+/// The issuer in this `section`, which must be set together with its audiences. The outer `None` means that a problem was reported.
+pub(super) fn jwt_of(
+    from: &mut Resolver<'_>,
+    section: &str,
+    jwt: JwtSettings,
+) -> Option<Option<Jwt>> {
+    let names =
+        ["issuer", "audiences", "keys_file", "jwks_url"].map(|name| format!("{section}.{name}"));
+    let [issuer, audiences, keys_file, jwks_url] = names.each_ref().map(String::as_str);
     let wanted = [
-        (ISSUER, !jwt.issuer.is_empty()),
-        (AUDIENCES, !jwt.audiences.0.is_empty()),
+        (issuer, !jwt.issuer.is_empty()),
+        (audiences, !jwt.audiences.0.is_empty()),
     ];
     let has_keys = jwt.keys_file.is_some() || !jwt.jwks_url.is_empty();
     let is_bare = !has_keys && jwt.jwks_ca_file.is_none() && jwt.operators.is_empty();
@@ -264,13 +269,13 @@ pub(super) fn jwt_of(from: &mut Resolver<'_>, jwt: JwtSettings) -> Option<Option
     }
     if let Some((missing, _)) = wanted.iter().find(|(_, is_given)| !is_given) {
         from.contradiction(
-            &[ISSUER, AUDIENCES, KEYS_FILE, JWKS_URL],
+            &[issuer, audiences, keys_file, jwks_url],
             format!("`{missing}` is missing"),
             "set the issuer and its audiences",
         );
         return None;
     }
-    let keys = keys_of(from, &jwt)?;
+    let keys = keys_of(from, section, &jwt)?;
     match Issuer::try_new(jwt.issuer, jwt.audiences.0, jwt.algorithms.0) {
         Ok(issuer) => Some(Some(Jwt {
             issuer,
@@ -278,16 +283,19 @@ pub(super) fn jwt_of(from: &mut Resolver<'_>, jwt: JwtSettings) -> Option<Option
             operators: jwt.operators,
         })),
         Err(error) => {
-            let message = format!("invalid issuer in `auth.jwt`: {error}");
-            from.contradiction(&[ISSUER, AUDIENCES], message, "see docs/operating/jwt.md");
+            let message = format!("invalid issuer in `{section}`: {error}");
+            from.contradiction(&[issuer, audiences], message, "see docs/operating/jwt.md");
             None
         }
     }
 }
 
 /// The single source of the keys.
-fn keys_of(from: &mut Resolver<'_>, jwt: &JwtSettings) -> Option<JwtKeys> {
-    let all = [ISSUER, KEYS_FILE, JWKS_URL, JWKS_CA_FILE];
+fn keys_of(from: &mut Resolver<'_>, section: &str, jwt: &JwtSettings) -> Option<JwtKeys> {
+    let names =
+        ["issuer", "keys_file", "jwks_url", "jwks_ca_file"].map(|name| format!("{section}.{name}"));
+    let all @ [issuer_key, keys_file, jwks_url, jwks_ca_file] =
+        names.each_ref().map(String::as_str);
     let remedy =
         "set `keys_file` or `jwks_url`, or neither for an issuer that publishes its configuration";
     let mut wrong = |message: String| {
@@ -307,13 +315,13 @@ fn keys_of(from: &mut Resolver<'_>, jwt: &JwtSettings) -> Option<JwtKeys> {
                     refresh: jwt.jwks_refresh,
                 }),
                 Err(_) if is_discovery => wrong(format!(
-                    "`{KEYS_FILE}` is missing, and `{ISSUER}` is no `https` URL at which keys can be discovered"
+                    "`{keys_file}` is missing, and `{issuer_key}` is no `https` URL at which keys can be discovered"
                 )),
-                Err(why) => wrong(format!("`{JWKS_URL}` is invalid: {why}")),
+                Err(why) => wrong(format!("`{jwks_url}` is invalid: {why}")),
             }
         }
         (Some(_), ..) => wrong(format!(
-            "`{KEYS_FILE}` cannot be combined with `{JWKS_URL}` or `{JWKS_CA_FILE}`"
+            "`{keys_file}` cannot be combined with `{jwks_url}` or `{jwks_ca_file}`"
         )),
     }
 }

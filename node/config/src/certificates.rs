@@ -4,7 +4,7 @@ use std::{cmp::Reverse, fs, path::Path, time::SystemTime};
 
 use caxton_pki::{CertificateSummary, pem};
 
-use super::{Config, ExportTo, JwtKeys, Problem};
+use super::{Config, ExportTo, Jwt, JwtKeys, Problem};
 use caxton_files::text;
 
 /// A certificate in a file that a setting names.
@@ -17,6 +17,13 @@ pub struct NamedCertificate<'a> {
     pub summary: CertificateSummary,
 }
 
+const fn ca_of(jwt: &Jwt) -> Option<&std::path::PathBuf> {
+    match &jwt.keys {
+        JwtKeys::Url { ca, .. } => ca.as_ref(),
+        JwtKeys::File(_) => None,
+    }
+}
+
 /// The certificates in a configuration. Files that this user cannot read are skipped: the node's user may read them.
 pub fn named_certificates(config: &Config) -> Vec<NamedCertificate<'_>> {
     let tls = config.api.tls.as_ref();
@@ -26,10 +33,6 @@ pub fn named_certificates(config: &Config) -> Vec<NamedCertificate<'_>> {
         ExportTo::Syslog { ca, .. } => Some(ca),
         ExportTo::File(_) => None,
     });
-    let jwt = match config.jwt.as_ref().map(|jwt| &jwt.keys) {
-        Some(JwtKeys::Url { ca, .. }) => ca.as_ref(),
-        Some(JwtKeys::File(_)) | None => None,
-    };
     let named = [
         ("node.certificate_path", own.map(|own| &own.certificate)),
         (
@@ -39,7 +42,11 @@ pub fn named_certificates(config: &Config) -> Vec<NamedCertificate<'_>> {
         ("api.tls.certificate", tls.map(|tls| &tls.certificate)),
         ("api.tls.ca", tls.and_then(|tls| tls.ca.as_ref())),
         ("audit.export.ca", export),
-        ("auth.jwt.jwks_ca_file", jwt),
+        ("auth.jwt.jwks_ca_file", config.jwt.as_ref().and_then(ca_of)),
+        (
+            "auth.users.jwks_ca_file",
+            config.users.as_ref().and_then(|users| ca_of(&users.jwt)),
+        ),
     ];
     let mut found = Vec::new();
     for (key, path) in named {

@@ -24,8 +24,9 @@ use super::{
         Agents, Alerts, ApiSettings, AuditExport, AuditSettings, Cluster, Compile, Console, Egress,
         Encryption, ExportForm, Isolation, JwtSettings, LimitSettings, Log, MeshSettings,
         MessageAudit, Messages, Metrics, Mode, NodeSettings, Oidc, Remote, SecretSettings,
-        Security, Store, TlsSettings, Top, Trace, Workers,
+        Security, Store, TlsSettings, Top, Trace, UserSettings, Workers,
     },
+    users::{Origins, Users, users_of},
 };
 
 /// Where a production node keeps its data: systemd's `StateDirectory=caxton`.
@@ -40,6 +41,8 @@ pub struct Config {
     pub api: Api,
     /// The trusted issuer of JSON Web Tokens; without it no token is valid.
     pub jwt: Option<Jwt>,
+    /// The end users of an application; without them only operators are authenticated.
+    pub users: Option<Users>,
     /// The console's identity provider.
     pub oidc: Oidc,
     /// The web console.
@@ -167,6 +170,8 @@ pub struct Api {
     pub public_url: Option<String>,
     /// Proxies that are trusted to report a client's address.
     pub trusted_proxies: Networks,
+    /// The origins of pages that may send messages.
+    pub allowed_origins: Origins,
     /// Whether client certificates under the web root are accepted.
     pub classical_certificates: bool,
     /// Rate limits.
@@ -210,6 +215,7 @@ pub(super) fn check(from: &mut Resolver<'_>) -> Option<Config> {
     let tls = TlsSettings::read(from);
     let rates = LimitSettings::read(from);
     let jwt = JwtSettings::read(from);
+    let users = UserSettings::read(from);
     let oidc = Oidc::read(from);
     let console = Console::read(from);
     let mesh = MeshSettings::read(from);
@@ -258,7 +264,9 @@ pub(super) fn check(from: &mut Resolver<'_>) -> Option<Config> {
     }
     let names = ["api.tls.certificate", "api.tls.key", "api.tls.ca"];
     let tls = tls.map(|tls| check_tls(from, tls, names));
-    let jwt = jwt.and_then(|jwt| jwt_of(from, jwt));
+    let jwt = jwt.and_then(|jwt| jwt_of(from, "auth.jwt", jwt));
+    let users =
+        users.and_then(|users| users_of(from, users, jwt.as_ref().and_then(Option::as_ref)));
     if let (Some(node), Some(api), Some(mesh)) = (&node, &api, &mesh) {
         check_exposure(from, node.mode, api.listen, mesh);
     }
@@ -277,6 +285,7 @@ pub(super) fn check(from: &mut Resolver<'_>) -> Option<Config> {
         node: node?,
         api: api_of(from, api?, tls?, rates?),
         jwt: jwt?,
+        users: users?,
         oidc: oidc?,
         console: console?,
         alerts: alerts?,
@@ -526,6 +535,7 @@ fn api_of(from: &Resolver<'_>, api: ApiSettings, tls: Option<Tls>, limits: ApiLi
         keep_alive: api.keep_alive,
         public_url: api.public_url,
         trusted_proxies: api.trusted_proxies,
+        allowed_origins: api.allowed_origins,
         classical_certificates: api.classical_certificates,
         limits,
         tls,

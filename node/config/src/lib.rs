@@ -62,6 +62,7 @@ mod sections;
 mod suggest;
 mod typing_mistakes;
 mod units;
+mod users;
 mod values;
 mod yaml;
 
@@ -89,6 +90,7 @@ pub use sections::{
     LongReactionPriority, MessageAudit, Messages, Metrics, Mode, Oidc, Pkcs11Settings,
     ProtectionLevel, Remote, SecretSettings, Security, Store, Trace, Workers,
 };
+pub use users::{Origins, Users};
 
 pub use units::show_bytes;
 

@@ -80,10 +80,13 @@ const fn hours(count: u64) -> Duration {
 
 /// Settings with several values: a YAML list, or one line separated by commas.
 pub(super) const LISTS: &[&str] = &[
+    "api.allowed_origins",
     "api.trusted_proxies",
     "auth.jwt.audiences",
     "auth.jwt.algorithms",
     "auth.oidc.scopes",
+    "auth.users.audiences",
+    "auth.users.algorithms",
     "egress.allow_private",
     "egress.name_servers",
     "mesh.join",
@@ -102,6 +105,7 @@ pub(super) fn keys() -> impl Iterator<Item = &'static str> {
         TlsSettings::KEYS,
         LimitSettings::KEYS,
         JwtSettings::KEYS,
+        UserSettings::KEYS,
         Oidc::KEYS,
         Console::KEYS,
         MeshSettings::KEYS,

@@ -34,6 +34,7 @@ use super::{
     permit::HandlerContext,
     problem::Failure,
     protocols::Translated,
+    users,
 };
 
 /// Prefix of API keys.
@@ -273,7 +274,9 @@ async fn known_caller(
 ) -> (Response, Vec<LimitStatus>) {
     let budget = Budget::of(&caller);
     let is_page = caller.origin.is_console && request.method() == http::Method::GET;
-    let kind = if is_page {
+    let kind = if caller.user.is_some() {
+        LimitClass::User
+    } else if is_page {
         LimitClass::Page
     } else {
         limit_class(&request)
@@ -283,13 +286,24 @@ async fn known_caller(
         kind == LimitClass::Emergency
             && context.may_on(&caller, PolicyAction::Freeze, ResourceId::Cluster)
     };
-    let is_counted =
-        kind == LimitClass::Message && request.extensions().get::<Translated>().is_some();
+    // The node that the client has asked counts its request, and makes further ones for it.
+    let is_translated = request.extensions().get::<Translated>().is_some();
+    let is_counted = match kind {
+        LimitClass::Message => is_translated,
+        LimitClass::User => is_translated || caller.origin.forwarded_by.is_some(),
+        _ => false,
+    };
     if !is_counted
         && let Err(soon) = context.limits().request(&budget, kind, context.now_ns())
         && !is_exempt()
     {
         return (Failure::from(soon).into_response(), vec![soon.status()]);
+    }
+    if caller.user.is_some() {
+        let is_dry_run = !dry_run::mark(request.uri().query()).is_empty();
+        if let Err(failure) = users::check_operation(operation(&request), is_dry_run) {
+            return (failure.into_response(), Vec::new());
+        }
     }
     // Also a node that only forwards a value has it in its memory.
     if operation(&request).is_some_and(|operation| operation.has_secret) {

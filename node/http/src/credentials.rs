@@ -1,16 +1,17 @@
 //! Credentials: which operator an API key, service token, JSON Web Token or client certificate identifies, and
 //! whether it is still valid. What the operator may do is decided in `permit`.
 
-use std::{net::IpAddr, sync::Arc};
+use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 
 use caxton_access::{
     api_keys::KeyOwner,
-    jwt::Logins,
+    jwt::{Login, Logins},
+    service::InForce,
     service_tokens::{self, CredentialBasis, ServiceTokens},
 };
 use caxton_actors::ports::unix_ms;
 use caxton_api::codes;
-use caxton_capabilities::{Name, Principal, Reason, hex::hex};
+use caxton_capabilities::{EntityId, Name, Principal, Reason, hex::hex};
 use caxton_cluster::{start::Cluster, state::SignedState};
 use caxton_jwt::LEEWAY_SECONDS;
 use caxton_pki::{CertificateDer, CertificateSummary, Role, VerifiedChain, VerifyChainError};
@@ -75,6 +76,8 @@ pub(super) struct Credentials {
     service_tokens: ServiceTokens,
     /// Configured issuers of JSON Web Tokens; none if the node accepts no such tokens.
     logins: Option<Arc<Logins>>,
+    /// The issuer of end users' tokens, and the operator as which they send.
+    users: Option<(Arc<Logins>, Name)>,
 }
 
 impl Credentials {
@@ -82,7 +85,9 @@ impl Credentials {
     pub(super) fn new(app: Arc<App>) -> Self {
         let jwt = app.config.jwt.clone();
         let logins = jwt.map(|jwt| Arc::new(Logins::open(jwt)));
+        let users = app.config.users.clone();
         Self {
+            users: users.map(|users| (Arc::new(Logins::open(users.jwt)), users.operator)),
             app,
             service_tokens: ServiceTokens::default(),
             logins,
@@ -94,11 +99,19 @@ impl Credentials {
         self.logins.clone()
     }
 
-    /// Reloads the keys of the token issuer if they changed; checks at most once a second.
+    /// The same with that of end users.
+    pub(super) fn issuers(&self) -> Vec<Arc<Logins>> {
+        let users = self.users.iter().map(|(issuer, _)| issuer);
+        self.logins.iter().chain(users).cloned().collect()
+    }
+
+    /// Reloads the keys of the token issuers if they changed; checks at most once a second.
     pub(super) async fn refresh_issuer_keys(&self, now_ns: u64) {
-        let due = self.logins.as_ref();
-        if let Some(logins) = due.filter(|logins| logins.is_due(now_ns)) {
-            let logins = Arc::clone(logins);
+        for logins in self
+            .issuers()
+            .into_iter()
+            .filter(|logins| logins.is_due(now_ns))
+        {
             // This fails only while the node is stopping.
             let _stopping = tokio::task::spawn_blocking(move || logins.look()).await;
         }
@@ -266,6 +279,7 @@ impl Credentials {
             basis,
             method,
             chain: Arc::default(),
+            user: None,
             origin: origin.clone(),
         })
     }
@@ -277,14 +291,15 @@ impl Credentials {
         shown: &[u8],
         origin: &UnauthenticatedRequest,
     ) -> Result<Caller, AuthenticationFailure> {
-        let logins = self.logins.as_ref();
-        let logins = logins.ok_or("this node does not accept JSON Web Tokens")?;
+        if self.logins.is_none() && self.users.is_none() {
+            return Err("this node does not accept JSON Web Tokens".into());
+        }
         let token = str::from_utf8(shown)
             .map_err(|_other| AuthenticationFailure::token("the token is not UTF-8"))?;
         let in_force = self.app.access.in_force();
-        let now_ms = unix_ms(self.app.environment.now());
-        let login = logins.identify(token, &in_force.identities, now_ms);
-        let login = login.map_err(|why| AuthenticationFailure::token(why.to_string()))?;
+        let (login, user) = self
+            .identify(token, &in_force)
+            .map_err(AuthenticationFailure::token)?;
         // SECURITY: setting the clock back does not make expired tokens valid.
         let leeway_ms = LEEWAY_SECONDS * 1_000;
         if self.app.environment.expiry_ms() >= login.until_ms.saturating_add(leeway_ms) {
@@ -304,16 +319,60 @@ impl Credentials {
         Ok(Caller {
             principal: Principal::Operator(login.operator.clone()),
             key_owner: Arc::new(KeyOwner::unrestricted(login.operator)),
-            credential: short("jwt", &login.digest),
+            credential: match &user {
+                Some(user) => format!("{} user:{user}", short("usr", &login.digest)),
+                None => short("jwt", &login.digest),
+            },
             basis: CredentialBasis {
                 until_ms: Some(login.until_ms),
                 ..CredentialBasis::default()
             },
             method: Method::Jwt,
             chain: Arc::default(),
+            user,
             groups: Arc::new(login.groups),
             origin: origin.clone(),
         })
+    }
+
+    /// The operator of a token, and its end user if it is of their issuer. An error is the text for the audit log.
+    fn identify(
+        &self,
+        token: &str,
+        in_force: &InForce,
+    ) -> Result<(Login, Option<EntityId>), String> {
+        let (now_ms, mut reasons) = (unix_ms(self.app.environment.now()), Vec::new());
+        // SECURITY: users come first, so that a token with both audiences has their few rights.
+        if let Some((issuer, operator)) = &self.users {
+            match issuer.claims(token, now_ms) {
+                Ok(claims) => {
+                    let user = claims
+                        .subject
+                        .parse()
+                        .map_err(|_invalid| "the token's `sub` is not the id of an entity")?;
+                    let login = Login {
+                        operator: operator.clone(),
+                        // SECURITY: the groups of an application are not those of the cluster.
+                        groups: BTreeSet::new(),
+                        until_ms: claims.expires.saturating_mul(1_000),
+                        // All tokens of a user share one rate limit.
+                        digest: Sha256::digest(&claims.subject).into(),
+                    };
+                    return Ok((login, Some(user)));
+                }
+                Err(why) => reasons.push(format!("auth.users: {why}")),
+            }
+        }
+        match self
+            .logins
+            .as_ref()
+            .map(|logins| logins.identify(token, &in_force.identities, now_ms))
+        {
+            Some(Ok(login)) => return Ok((login, None)),
+            Some(Err(why)) => reasons.insert(0, why.to_string()),
+            None => {}
+        }
+        Err(reasons.join("; "))
     }
 
     /// Identifies the caller by a client certificate: an operator in the access state, or the owner.
@@ -352,6 +411,7 @@ impl Credentials {
             basis,
             method: Method::Certificate,
             chain: Arc::clone(&presented.chain),
+            user: None,
             groups: Arc::default(),
             origin: origin.clone(),
         })

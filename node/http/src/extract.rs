@@ -18,7 +18,7 @@ use caxton_api::{
     codes,
     operations::{Effect, Operation},
 };
-use caxton_capabilities::{AccessSnapshot, PolicyPrincipal, Principal, TraceId};
+use caxton_capabilities::{AccessSnapshot, EntityId, PolicyPrincipal, Principal, TraceId};
 use http_body_util::BodyExt as _;
 use serde::{Deserialize, de::DeserializeOwned};
 use tokio::time::{Instant, timeout_at};
@@ -49,6 +49,8 @@ pub(super) struct Caller {
     pub(super) chain: Arc<[Vec<u8>]>,
     /// Groups from the claims of a JSON Web Token, valid for this request only.
     pub(super) groups: Arc<BTreeSet<Arc<str>>>,
+    /// Set for an end user: the id of the only entities that the credential reaches.
+    pub(super) user: Option<EntityId>,
     /// The request and its client address.
     pub(super) origin: UnauthenticatedRequest,
 }
@@ -59,6 +61,7 @@ impl Caller {
         self.key_owner.scopes.is_everything()
             && self.method != Method::ServiceToken
             && self.key_owner.login.is_none()
+            && self.user.is_none()
     }
 
     /// The principal with its roles and groups, for a policy decision.

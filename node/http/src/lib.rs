@@ -14,6 +14,7 @@
 //!   request_timeout ....... how long a request may take
 //!   authenticate .......... who is it
 //!   credentials ........... API keys, service tokens, JSON Web Tokens and certificates
+//!   users, cors ........... what end users and their browsers may do
 //!   forwarded ............. the client address behind proxies
 //!   limits ................ rate limits
 //!   forward ............... sends requests to the node that can answer them, and serves those of others
@@ -90,6 +91,7 @@ mod connection;
 mod connection_limit;
 mod console;
 mod convert;
+mod cors;
 mod credentials;
 mod dead_letter_batches;
 mod dead_letters;
@@ -165,6 +167,7 @@ mod trace_view;
 mod traces;
 mod traffic;
 mod unfinished;
+mod users;
 mod websocket;
 mod write_timeout;
 

@@ -29,7 +29,7 @@ const RATELIMIT: HeaderName = HeaderName::from_static("ratelimit");
 const CREDENTIALS_MAX: usize = 8_192;
 /// Prefix of the identifier of a JSON Web Token in logs.
 const LOGIN: &str = "jwt_";
-/// Most addresses with a counter: some 4 MiB.
+/// Most addresses, and most end users, with a counter: some 4 MiB.
 const SOURCES_MAX: usize = 65_536;
 const MINUTE_S: u32 = 60;
 const HOUR_S: u32 = 3_600;
@@ -214,6 +214,7 @@ pub(super) struct Limits {
     emergencies: Option<Limit<Arc<str>>>,
     new_agents: Option<Limit<Arc<str>>>,
     messages: Option<Limit<Arc<str>>>,
+    users: Option<Limit<Arc<str>>>,
     sources: Option<Limit<Source>>,
     unauthenticated: Option<Limit<()>>,
 }
@@ -265,6 +266,14 @@ impl Limits {
                 1,
                 CREDENTIALS_MAX,
             ),
+            users: Limit::new(
+                "user",
+                "too many requests of this user",
+                "user_per_minute",
+                config.user_per_minute,
+                MINUTE_S,
+                SOURCES_MAX,
+            ),
             sources: Limit::new(
                 "unknown",
                 "too many unauthenticated requests from this address",
@@ -304,6 +313,9 @@ impl Limits {
         if kind == LimitClass::Message {
             return known(&self.messages, &budget.ordinary);
         }
+        if kind == LimitClass::User {
+            return known(&self.users, &budget.ordinary);
+        }
         if kind == LimitClass::Page {
             return known(&self.pages, &budget.ordinary);
         }
@@ -332,6 +344,7 @@ impl Limits {
                 self.emergencies.as_ref(),
                 &budget.emergency,
             ),
+            LimitClass::User => (&self.users, None, &budget.ordinary),
             LimitClass::Page => (&self.pages, None, &budget.ordinary),
             LimitClass::Message => (&self.messages, None, &budget.ordinary),
         };

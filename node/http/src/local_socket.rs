@@ -184,6 +184,7 @@ async fn as_owner(
         basis: CredentialBasis::default(),
         method: Method::Local,
         chain: Arc::default(),
+        user: None,
         groups: Arc::default(),
         origin: UnauthenticatedRequest {
             is_console: false,

@@ -131,8 +131,9 @@ pub(super) async fn send_here(
     id: Option<MessageId>,
 ) -> Answer<(StatusCode, Sent)> {
     let mut wait = wait(body.wait_ms)?;
+    caller.check_message(&body)?;
     let (signature, is_queued) = (body.signature.take(), body.queue);
-    let key = key_of(headers, &body)?;
+    let key = key_of(headers, &body)?.map(|key| caller.own_key(key));
     let key = key.as_deref();
     let now_ms = unix_ms(context.now());
     let sender = &caller.principal;
@@ -191,7 +192,7 @@ pub(super) async fn send_here(
         };
         let accepted = accepted.map_err(refused)?;
         refuse_other(&node, &accepted, keyed.as_ref())?;
-        let mut sent = sent(&node, &accepted);
+        let mut sent = sent(&node, caller, &accepted);
         if is_queued && accepted.partition.is_none() && gateway.partition_of(&receiver).is_some() {
             (sent.state, sent.durable) = (Some("queued".to_owned()), false);
         }
@@ -215,7 +216,7 @@ pub(super) async fn send_here(
                 Sent {
                     answer,
                     took_us,
-                    ..sent(&node, &accepted)
+                    ..sent(&node, caller, &accepted)
                 },
             ))
         }
@@ -227,7 +228,7 @@ pub(super) async fn send_here(
             && waited < wait
             && (accepted.partition.is_some() || is_removed()) =>
         {
-            Ok((StatusCode::ACCEPTED, sent(&node, &accepted)))
+            Ok((StatusCode::ACCEPTED, sent(&node, caller, &accepted)))
         }
         Err(error @ (RequestError::NoAnswer { .. } | RequestError::NodeStopped { .. })) => {
             let failure = runs::status::no_reply(&node, &receiver, error);
@@ -352,10 +353,11 @@ fn leader(node: &Permitted, partition: PartitionId) -> Option<Leader> {
     Some(Leader { node, api })
 }
 
-fn sent(node: &Permitted, accepted: &Accepted) -> Sent {
+fn sent(node: &Permitted, caller: &Caller, accepted: &Accepted) -> Sent {
     Sent {
         leader: accepted
             .partition
+            .filter(|_| caller.user.is_none())
             .and_then(|partition| leader(node, partition)),
         message: accepted.id.to_string(),
         conversation: accepted.conversation.to_string(),

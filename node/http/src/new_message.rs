@@ -224,8 +224,8 @@ pub(super) fn idempotency_key(headers: &HeaderMap) -> Answer<Option<&str>> {
 
 /// The message id for a principal and an idempotency key: always the same, and different for any other pair.
 ///
-/// UUID v8 (RFC 9562, section 5.8) of a SHA-256. A zero byte separates the principal from the key; neither can
-/// contain one, so different pairs are never the same text.
+/// UUID v8 (RFC 9562, section 5.8) of a SHA-256. A zero byte separates the principal from the key; a principal
+/// cannot contain one, so different pairs are never the same text.
 pub(super) fn id_of(principal: &Principal, key: &str) -> MessageId {
     let hash = Sha256::new()
         .chain_update(b"caxton/idempotency/v1\0")

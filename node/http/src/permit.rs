@@ -239,6 +239,7 @@ impl HandlerContext {
             .key_owner
             .scopes
             .cover(requested.action, &requested.resource)
+            || !caller.is_within_own_entity(requested)
         {
             return Err(Refusal::Scope);
         }

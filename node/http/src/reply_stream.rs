@@ -67,7 +67,7 @@ pub(crate) async fn stream_reply(call: &Call) -> Answer<Response> {
     }
     // `send_here` authorizes the request; until then the listener receives nothing.
     let node = context.seen(caller);
-    let keyed = key_of(headers, &body)?.map(|key| id_of(&caller.principal, &key));
+    let keyed = key_of(headers, &body)?.map(|key| id_of(&caller.principal, &caller.own_key(key)));
     let position = if keyed.is_some() {
         last_position(headers)?
     } else {

@@ -34,6 +34,7 @@ use super::{
     connection::{Connection, Ended, Tasks},
     connection_limit::{ConnectionSlot, ConnectionSlots},
     console::{self, login},
+    cors::cors,
     credentials::Presented,
     extract::Peer,
     forward::ApiService,
@@ -71,7 +72,7 @@ async fn serve_until_stopped(
     held_calls: impl Send,
 ) {
     let context = Arc::new(HandlerContext::new(Arc::clone(&app)));
-    if let Some(logins) = context.credentials.logins() {
+    for logins in context.credentials.issuers() {
         let follow = jwks::follow(
             logins,
             app.outbound.settings.clone(),
@@ -154,10 +155,11 @@ fn routers(context: &Arc<HandlerContext>) -> (Router, Router) {
     let pages = get(console::serve)
         .post(console::serve)
         .with_state((Arc::clone(context), inner.clone()));
-    (
-        finish(paths.fold(api, |routes, path| routes.route(path, pages.clone()))),
-        inner,
-    )
+    let mut outer = finish(paths.fold(api, |routes, path| routes.route(path, pages.clone())));
+    if !context.config().api.allowed_origins.0.is_empty() {
+        outer = outer.layer(from_fn_with_state(Arc::clone(context), cors));
+    }
+    (outer, inner)
 }
 
 struct Server {

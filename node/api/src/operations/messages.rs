@@ -62,7 +62,7 @@ fn messages() -> Vec<Operation> {
             .access(Access::OneOf(&[ContentRead]))
             .merged(Merge::MessageStream)
             .stream::<Publication>("Server-sent events with a publication as data"),
-        post("stream_reply", REPLY_STREAM)
+        post("stream_reply", REPLY_STREAM).for_users()
             .doc(
                 "Sends a message, and streams the parts of its reply and then the reply. `wait_ms` \
                  is required, and limits the whole exchange.\n\n\
@@ -90,7 +90,7 @@ fn messages() -> Vec<Operation> {
                 504,
                 "The message was accepted, but no part or reply arrived in time",
             ),
-        post("send_message", MESSAGES)
+        post("send_message", MESSAGES).for_users()
             .doc(
                 "Sends a message, and waits for the reply if `wait_ms` is given.\n\n\
                  An `Idempotency-Key` makes it safe to repeat the request: of the at-least-once \

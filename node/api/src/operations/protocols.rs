@@ -67,7 +67,7 @@ fn protocols() -> Vec<Operation> {
             "OpenAI's request of a chat completion",
             "The completion, or with `stream` its chunks as server-sent events",
         )
-        .doc("Sends a durable message to the agent or entity in `model`, and returns its reply as a chat completion.")
+        .doc("Sends a durable message to the agent or entity in `model`, and returns its reply as a chat completion.").for_users()
         .parameter("Idempotency-Key", IDEMPOTENCY_KEY),
         sending(post("call_mcp", MCP), "A JSON-RPC message of MCP", "Its response")
             .doc("Serves the agents that have a description as tools of the Model Context Protocol.")

@@ -58,6 +58,7 @@ fn row(id: &'static str, method: Method, path: &'static str) -> Operation {
         limit: LimitClass::Ordinary,
         timeout: Timeout::Usual,
         is_local: false,
+        is_for_users: false,
         has_secret: false,
         has_dry_run_field: false,
         lacks_dry_run: false,
@@ -121,6 +122,11 @@ impl Operation {
 
     pub(super) fn local(mut self) -> Self {
         self.is_local = true;
+        self
+    }
+
+    pub(super) const fn for_users(mut self) -> Self {
+        self.is_for_users = true;
         self
     }
 

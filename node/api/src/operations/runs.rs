@@ -45,7 +45,7 @@ fn runs() -> Vec<Operation> {
             .merged_list(List::Runs)
             .query::<RunsQuery>()
             .page::<Run>("A page of runs. An empty one can have `next` too"),
-        get("get_run", RUN)
+        get("get_run", RUN).for_users()
             .doc(
                 "Shows a run with its steps and its result.\n\n\
                  Its sender needs only `send`. Others need `read`, and `content-read` for the \
@@ -85,7 +85,7 @@ fn runs() -> Vec<Operation> {
             )
             .query::<StatementQuery>()
             .page::<StatementProof>("One proof, or none"),
-        get("stream_run", RUN_STREAM)
+        get("stream_run", RUN_STREAM).for_users()
             .doc(
                 "Streams the parts of a run's reply, and then its result.\n\n\
                  Its sender needs only `send`. Events are named `reply`, and the last one has \
@@ -99,7 +99,7 @@ fn runs() -> Vec<Operation> {
             .parameter("Last-Event-ID", LAST_EVENT_ID)
             .stream::<ReplyEvent>("Server-sent events")
             .status(503, NOT_SEARCHED),
-        post("cancel_run", RUN_CANCEL)
+        post("cancel_run", RUN_CANCEL).for_users()
             .doc(
                 "Cancels a run: its open calls fail, and its program can compensate.\n\n\
                  Its sender needs only `send`; others need `stop`.",

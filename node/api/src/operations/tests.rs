@@ -116,6 +116,26 @@ fn only_messages_and_their_replies_use_the_limit_of_messages() {
     );
 }
 
+/// Whoever may send to a run can also resolve its promises, which are not for its user.
+#[test]
+fn end_users_only_send_and_follow_their_runs() {
+    let ids = all()
+        .iter()
+        .filter(|row| row.is_for_users)
+        .map(|row| row.id);
+    assert_eq!(
+        Vec::from_iter(ids),
+        [
+            "stream_reply",
+            "send_message",
+            "get_run",
+            "stream_run",
+            "cancel_run",
+            "create_chat_completion"
+        ]
+    );
+}
+
 /// No policy applies on the local socket.
 #[test]
 fn the_local_socket_changes_only_the_freeze() {

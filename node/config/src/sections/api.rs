@@ -7,6 +7,7 @@ use crate::{
     api_access::{Algorithms, Names, Networks, RateMax, rate},
     console,
     identities::Identities,
+    users::Origins,
     values::{bytes, count, duration, parsed, path, socket_address, visible, word},
 };
 
@@ -22,6 +23,7 @@ section! {
         keep_alive: Duration = "60s", duration(secs(1), hours(1));
         public_url: Option<String> = "", console::public_url;
         trusted_proxies: Networks = "", parsed;
+        allowed_origins: Origins = "", parsed;
         classical_certificates: bool = "true", word;
     }
 }
@@ -35,6 +37,7 @@ section! {
         unknown_in_all_per_minute: RateMax = "auto", rate;
         new_agents_per_hour: RateMax = "auto", rate;
         messages_per_second: RateMax = "auto", rate;
+        user_per_minute: RateMax = "auto", rate;
     }
 }
 
@@ -49,6 +52,20 @@ section! {
         jwks_ca_file: Option<PathBuf> = "", path;
         jwks_refresh: Duration = "10m", duration(mins(1), hours(24));
         operators: Identities = "", parsed;
+    }
+}
+
+section! {
+    /// The section `auth.users`, before it is checked.
+    pub(crate) struct UserSettings in "auth.users." {
+        issuer: String = "", visible;
+        audiences: Names = "", parsed;
+        operator: String = "", visible;
+        algorithms: Algorithms = "ES256, EdDSA, Ed25519, RS256, PS256", parsed;
+        keys_file: Option<PathBuf> = "", path;
+        jwks_url: String = "", visible;
+        jwks_ca_file: Option<PathBuf> = "", path;
+        jwks_refresh: Duration = "10m", duration(mins(1), hours(24));
     }
 }
 

@@ -109,6 +109,7 @@ pub(crate) async fn deliver_hook(
         basis: CredentialBasis::default(),
         method: Method::Webhook,
         chain: Arc::default(),
+        user: None,
         groups: Arc::default(),
         origin,
     };

@@ -133,6 +133,7 @@ fn key_of_a_session_creates_no_credentials() {
             basis: CredentialBasis::default(),
             method: Method::ApiKey,
             chain: Arc::default(),
+            user: None,
             groups: Arc::default(),
             origin: UnauthenticatedRequest {
                 operation: "POST /api/v1/keys".into(),

@@ -11,6 +11,7 @@ fn limits(
     new_agents_per_hour: Option<u32>,
 ) -> Limits {
     Limits::new(&ApiLimits {
+        user_per_minute: None,
         operator_per_minute,
         emergency_per_minute: operator_per_minute.map(|count| count / 10 + 1),
         unknown_per_minute,

@@ -33,8 +33,14 @@ use crate::{
 pub(crate) async fn get_run(call: &Call) -> Answer<Json<Run>> {
     let RunQuery { brief } = call.query()?;
     let run = find(call, Read).await?;
-    if brief == Some(true) && !run.record.state.has_ended() {
-        return Ok(Json(view::run(&run.record)));
+    let is_of_user = call.caller.user.is_some();
+    let mut summary = view::run(&run.record);
+    // Servers, rules and operators are the application's own business.
+    if is_of_user {
+        (summary.waits_for, summary.cancellation) = (Vec::new(), None);
+    }
+    if (brief == Some(true) || is_of_user) && !run.record.state.has_ended() {
+        return Ok(Json(summary));
     }
     let record = run.record.clone();
     // The steps of an unfinished run are read from its whole journal.
@@ -46,6 +52,9 @@ pub(crate) async fn get_run(call: &Call) -> Answer<Json<Run>> {
         && !sees_content(call, &record).await?
     {
         (result.content, result.content_base64) = (None, None);
+    }
+    if is_of_user {
+        return Ok(Json(Run { result, ..summary }));
     }
     let spent = || details.steps.iter().map(|step| step.spent);
     Ok(Json(Run {
@@ -68,7 +77,7 @@ pub(crate) async fn get_run(call: &Call) -> Answer<Json<Run>> {
             .as_ref()
             .filter(|_| may(call, Logs, &record))
             .map(|failure| failure.reason.clone()),
-        ..view::run(&record)
+        ..summary
     }))
 }
 
@@ -88,6 +97,11 @@ async fn sees_content(call: &Call, run: &RunRecord) -> Answer<bool> {
 
 pub(crate) async fn cancel_run(call: &Call) -> Answer<Plan<'_>> {
     let CancelRun { reason, force } = call.body()?;
+    if force && call.caller.user.is_some() {
+        return Err(Failure::invalid(
+            "an end user cannot skip the compensation of a run: omit `force`",
+        ));
+    }
     let change = change_record(&call.context.seen(&call.caller), reason)?;
     let run = find(call, Stop).await?;
     let (node, record) = (call.node()?, &run.record);
