@@ -203,6 +203,25 @@ pub enum ToolCommand {
         /// The name of the secret that is its bearer token, or that the command receives; '' removes the former one
         #[arg(long, value_name = "NAME", add = complete::names(&resources::SECRET))]
         secret: Option<String>,
+        /// Get access tokens as this OAuth client, whose secret is --secret
+        #[arg(
+            long,
+            value_name = "ID",
+            requires = "oauth_token_url",
+            help_heading = "OAuth"
+        )]
+        oauth_client_id: Option<String>,
+        /// The token endpoint of the authorization server
+        #[arg(long, value_name = "URL", requires = "oauth_client_id", value_hint = ValueHint::Url, help_heading = "OAuth")]
+        oauth_token_url: Option<String>,
+        /// The requested scopes, separated by spaces
+        #[arg(
+            long,
+            value_name = "SCOPES",
+            requires = "oauth_client_id",
+            help_heading = "OAuth"
+        )]
+        oauth_scope: Option<String>,
         /// The headers of its requests.
         #[command(flatten)]
         headers: HeaderFlags,

@@ -395,8 +395,9 @@ mod tests {
                     .iter()
                     .any(|w| name.contains(w));
                 let is_switch = !argument.get_action().takes_values();
-                // A number of bytes or of a model's tokens, or the name of a secret or of a key's store.
+                // A number of bytes or of a model's tokens, an address, or the name of a secret or of a key's store.
                 let is_other = name.ends_with("-tokens")
+                    || name.ends_with("-url")
                     || ["secret", "secret-bytes", "secret-header", "key-store"].contains(&name);
                 let harmless =
                     is_switch || is_other || name.ends_with("-file") || name == "idempotency-key";

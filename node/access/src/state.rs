@@ -30,8 +30,8 @@ mod table;
 mod tenants;
 
 pub use external::{
-    Budget, HookRow, ModelRow, Provider, RequestHeaders, Signature, ToolRow, ToolServer,
-    hook_sender, of_tenant,
+    Budget, HookRow, ModelRow, OAuthClient, Provider, RequestHeaders, Signature, ToolRow,
+    ToolServer, hook_sender, of_tenant,
 };
 pub use operators::{KeyRow, OperatorRow, RoleGrant};
 pub use policies::PolicyRow;

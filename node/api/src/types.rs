@@ -47,7 +47,7 @@ pub use console::{ConsoleLink, NewConsoleLink, NewPassword, SecondFactor};
 pub use entities::{DeletedEntities, Entity, EntitySettings, EntitySubscription};
 pub use external::{
     Hook, HookAccepted, Model, ModelBudget, ModelUse, NewHook, NewModel, NewSecret, NewToolServer,
-    Secret, SecretRotation, SecretText, Tool, ToolApproval, ToolServer, TracedCall,
+    OAuthClient, Secret, SecretRotation, SecretText, Tool, ToolApproval, ToolServer, TracedCall,
 };
 pub use keys::{NewValue, StoredKey, StoredValue};
 pub use messages::{

@@ -5,7 +5,7 @@ use std::{fmt::Write as _, time::Duration};
 use caxton_api::{
     paths,
     resources::TOOL_SERVER,
-    types::{NewToolServer, Tool, ToolApproval, ToolServer, counted},
+    types::{NewToolServer, OAuthClient, Tool, ToolApproval, ToolServer, counted},
 };
 use caxton_capabilities::Address;
 use reqwest::Method;
@@ -35,6 +35,9 @@ pub(in crate::commands) async fn run(app: &App, command: ToolCommand) -> Result<
             url,
             command,
             secret,
+            oauth_client_id,
+            oauth_token_url,
+            oauth_scope,
             headers,
         } => {
             let client = app.client()?;
@@ -46,6 +49,13 @@ pub(in crate::commands) async fn run(app: &App, command: ToolCommand) -> Result<
                 secret,
                 headers: request_flags::headers(&headers.headers)?,
                 secret_header: headers.secret_header,
+                oauth: oauth_client_id
+                    .zip(oauth_token_url)
+                    .map(|(client_id, token_url)| OAuthClient {
+                        token_url,
+                        client_id,
+                        scope: oauth_scope,
+                    }),
             })?;
             let server: ToolServer = client.call(request).await?;
             let done = format!(

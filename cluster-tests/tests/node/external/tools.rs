@@ -182,3 +182,50 @@ async fn version_calls_no_tool_during_its_trial() -> Result<()> {
     assert_eq!(calls(), 1);
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn access_token_is_obtained_once_renewed_when_refused_and_masked() -> Result<()> {
+    let site = Site::start().await?;
+    let add = "caxton tool add math --url URL/oauth/mcp --secret key --oauth-scope 'read write' --oauth-client-id 'shop client'";
+    let whole = format!("{add} --oauth-token-url URL/oauth/token");
+    site.sh("echo wrong-secret-1 | caxton secret set key --stdin --host URL")?;
+    site.refuses(
+        &whole,
+        "the authorization server answers 401 Unauthorized: invalid_client Basic [masked]",
+    )?;
+    site.sh("echo client-secret-1 | caxton secret set key --stdin --host URL")?;
+    site.refuses(
+        &format!("{add} --oauth-token-url https://elsewhere.test/token"),
+        "is not bound to `https://elsewhere.test`",
+    )?;
+    site.refuses(
+        &whole.replace("URL/oauth/mcp", "https://elsewhere.test/mcp"),
+        "is not bound to `https://elsewhere.test`",
+    )?;
+    site.sh(&whole)?;
+    let requests = || {
+        Vec::from_iter(
+            site.server
+                .received()
+                .into_iter()
+                .filter(|one| one.path() == "/oauth/token"),
+        )
+    };
+    let form = format!(
+        "grant_type=client_credentials&resource=http%3A%2F%2F127.0.0.1%3A{}%2Foauth%2Fmcp&scope=read+write",
+        site.server.address.port()
+    );
+    assert_eq!(requests()[0].body, form);
+    // A change of other settings keeps the client.
+    site.sh("caxton tool add math --url URL/oauth/mcp; caxton agent deploy demo:script --name one --right 'tool math/*'")?;
+    let before = requests().len();
+    for renewals in 1..=2 {
+        site.expect("one", r#"tool math/add {"a": 2, "b": 3}"#, r#""text":"5""#)
+            .await?;
+        site.expect("one", "tool math/leak", "Bearer [masked]")
+            .await?;
+        assert_eq!(requests().len(), before + renewals);
+        site.server.revoke_token();
+    }
+    Ok(())
+}

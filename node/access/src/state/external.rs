@@ -100,6 +100,15 @@ pub enum ToolServer {
     Command(Name),
 }
 
+/// How nodes get access tokens for a server of tools.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct OAuthClient {
+    pub token_url: String,
+    pub client_id: String,
+    pub scope: Option<String>,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ToolRow {
@@ -107,6 +116,9 @@ pub struct ToolRow {
     pub secret: Option<Name>,
     #[serde(default, skip_serializing_if = "RequestHeaders::is_empty")]
     pub headers: RequestHeaders,
+    /// Set if the secret is that of an OAuth client.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub oauth: Option<OAuthClient>,
     /// The digest of each tool's description, as an operator has approved it.
     pub approved: BTreeMap<String, String>,
     pub changed: ChangeRecord,

@@ -268,6 +268,9 @@ pub struct ToolServer {
     /// The header that takes the secret as it is, in place of the protocol's own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret_header: Option<String>,
+    /// Set if the secret is that of an OAuth client.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub oauth: Option<OAuthClient>,
     /// Its tools; in lists as they were approved.
     pub tools: Vec<Tool>,
     /// The revision of the protocol. Not in lists.
@@ -305,6 +308,23 @@ pub struct NewToolServer {
     /// The header that takes the secret as it is; empty: the protocol's own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret_header: Option<String>,
+    /// Makes the secret that of an OAuth client. Absent: as before if `secret` is absent too, and otherwise none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub oauth: Option<OAuthClient>,
+}
+
+/// How nodes get access tokens, by the grant of client credentials.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct OAuthClient {
+    /// The token endpoint. The secret must be bound to its server too.
+    pub token_url: String,
+    /// The id of the client.
+    pub client_id: String,
+    /// The requested scopes, separated by spaces.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scope: Option<String>,
 }
 
 /// The approval of the descriptions that a server of tools has now.

@@ -15,11 +15,15 @@ use rmcp::{
 };
 use sse_stream::{Sse, SseStream};
 
-use super::session::{Allowance, IDEMPOTENCY_META, MESSAGE_BYTES_MAX, reported};
+use super::{
+    oauth::Tokens,
+    session::{Allowance, IDEMPOTENCY_META, MESSAGE_BYTES_MAX, reported},
+};
 use crate::{
     client::{Client, Destination, Request, Response},
     failure::{CallFailure, FailureKind},
     fetch::IDEMPOTENCY_KEY,
+    inject::credential_header,
     mask::Masker,
 };
 
@@ -39,11 +43,47 @@ pub(super) struct Transport {
     pub(super) to: Destination,
     /// The operator's, with the secret.
     pub(super) headers: HeaderMap,
+    /// Set if the secret is that of an OAuth client.
+    pub(super) tokens: Option<Arc<Tokens>>,
     pub(super) masker: Masker,
     pub(super) allowance: Arc<Allowance>,
 }
 
 impl Transport {
+    /// A request whose access token is refused has had no effect, and is sent once more with a new one.
+    async fn send_once(
+        &self,
+        method: &Method,
+        to: &Destination,
+        headers: &HeaderMap,
+        body: &Bytes,
+    ) -> Result<Response, CallFailure> {
+        let mut refused = None;
+        loop {
+            let mut request = Request {
+                method: method.clone(),
+                to,
+                headers: headers.clone(),
+                body: body.clone(),
+                masker: self.masker.clone(),
+                bytes_max: MESSAGE_BYTES_MAX,
+                traffic: Arc::default(),
+            };
+            let Some(tokens) = &self.tokens else {
+                return self.client.send(request).await;
+            };
+            let token = tokens.get(&self.client, refused.as_ref()).await?;
+            request
+                .headers
+                .insert(header::AUTHORIZATION, credential_header("Bearer ", &token)?);
+            request.masker.add(&token);
+            let response = self.client.send(request).await?;
+            if response.status != StatusCode::UNAUTHORIZED || refused.replace(token).is_some() {
+                return Ok(response);
+            }
+        }
+    }
+
     async fn send(
         &self,
         method: Method,
@@ -68,16 +108,10 @@ impl Transport {
         );
         let (mut to, body) = (self.to.clone(), Bytes::from(body));
         for _ in 0..=REDIRECTS_MAX {
-            let request = Request {
-                method: method.clone(),
-                to: &to,
-                headers: headers.clone(),
-                body: body.clone(),
-                masker: self.masker.clone(),
-                bytes_max: MESSAGE_BYTES_MAX,
-                traffic: Arc::default(),
-            };
-            let response = self.client.send(request).await.map_err(Failure::Client)?;
+            let response = self
+                .send_once(&method, &to, &headers, &body)
+                .await
+                .map_err(Failure::Client)?;
             let is_redirect = [301, 302, 307, 308].contains(&response.status.as_u16());
             match response.header("location").filter(|_| is_redirect) {
                 Some(location) => to = redirected(&to, location).map_err(Failure::Client)?,
@@ -117,7 +151,7 @@ fn refusal(status: StatusCode, body: &[u8]) -> CallFailure {
     let (kind, advice) = match status {
         StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => (
             FailureKind::Denied,
-            "; it needs a valid secret, as its bearer token or in the header of `--secret-header`",
+            "; it needs a valid secret, as its bearer token, in the header of `--secret-header`, or for `--oauth-client-id`",
         ),
         StatusCode::METHOD_NOT_ALLOWED => (
             FailureKind::Failed,

@@ -6,6 +6,7 @@
 //! | `description` | a tool, its digest, and the validation of its arguments (pure) |
 //! | `listing`, `schema` | the tools of a list, and the repair of their schemas (pure) |
 //! | `http` | Streamable HTTP through the tenant's client |
+//! | `oauth` | access tokens for such a server |
 //! | `command`, `confine` | a server as a child process, and its confinement |
 //!
 //! The node offers a server nothing: no sampling, elicitation or roots. What a server returns is data for the program.
@@ -15,6 +16,7 @@ mod confine;
 mod description;
 mod http;
 mod listing;
+mod oauth;
 pub(crate) mod schema;
 mod session;
 
@@ -22,4 +24,5 @@ pub use command::{Command, Launcher};
 pub use confine::run_confined;
 pub use description::Description;
 pub use listing::ToolList;
+pub use oauth::OAuth;
 pub use session::{Endpoint, Session, ToolRequest};

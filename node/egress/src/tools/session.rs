@@ -34,6 +34,7 @@ use super::{
     description::{Description, has_long_integer},
     http::Transport,
     listing::ToolList,
+    oauth::{OAuth, Tokens},
 };
 use crate::{
     client::{Client, Destination, Traffic, too_large},
@@ -54,7 +55,7 @@ const REQUESTS_MAX: usize = 1_024;
 /// The way to a server.
 #[derive(Clone, Debug)]
 pub enum Endpoint {
-    Url(Destination, ServerHeaders),
+    Url(Destination, ServerHeaders, Option<Box<OAuth>>),
     Command(Launcher, Command),
 }
 
@@ -180,11 +181,18 @@ impl Session {
             Implementation::new("caxton", env!("CARGO_PKG_VERSION")),
         );
         let service = match endpoint {
-            Endpoint::Url(to, headers) => {
+            Endpoint::Url(to, headers, oauth) => {
+                let tokens = oauth.as_deref().zip(secret).map(|(oauth, secret)| {
+                    Arc::new(Tokens::new(oauth, secret, to, masker.clone()))
+                });
                 let transport = Transport {
                     client: client.clone(),
                     to: to.clone(),
-                    headers: headers.with(secret, (http::header::AUTHORIZATION, "Bearer "))?,
+                    headers: headers.with(
+                        secret.filter(|_| oauth.is_none()),
+                        (http::header::AUTHORIZATION, "Bearer "),
+                    )?,
+                    tokens,
                     masker: masker.clone(),
                     allowance: Arc::clone(&allowance),
                 };

@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 
 use axum::Json;
-use caxton_access::state::{Access, ChangeError, RequestHeaders, ToolRow, ToolServer};
+use caxton_access::state::{Access, ChangeError, OAuthClient, RequestHeaders, ToolRow, ToolServer};
 use caxton_api::{
     codes,
-    types::{NewToolServer, Page, Tool, ToolApproval, ToolServer as Shown, counted},
+    types::{self, NewToolServer, Page, Tool, ToolApproval, ToolServer as Shown, counted},
 };
 use caxton_audit::EventType;
 use caxton_capabilities::{Address, Digest, ExternalKind, Name, PolicyAction};
@@ -31,6 +31,8 @@ use crate::{
 };
 
 const KIND: ExternalKind = ExternalKind::Tool;
+/// Of the id and of the scopes of an OAuth client, which every node keeps in memory.
+const OAUTH_TEXT_BYTES_MAX: usize = 1_024;
 
 fn digests(listing: &Listing) -> BTreeMap<String, String> {
     listing
@@ -111,6 +113,17 @@ fn shape(name: &Address, row: &ToolRow, listing: Option<&Listing>) -> Shown {
         secret: row.secret.as_ref().map(ToString::to_string),
         headers: row.headers.plain.clone(),
         secret_header: row.headers.of_secret.clone(),
+        oauth: row.oauth.clone().map(
+            |OAuthClient {
+                 token_url,
+                 client_id,
+                 scope,
+             }| types::OAuthClient {
+                token_url,
+                client_id,
+                scope,
+            },
+        ),
         tools: tools.into_values().collect(),
         revision: listing.map(Listing::revision),
         digest: listing.map(digest),
@@ -193,7 +206,12 @@ async fn parsed(
     caller: &Caller,
     address: &Address,
     new: NewToolServer,
-) -> Answer<(ToolServer, Option<Name>, RequestHeaders)> {
+) -> Answer<(
+    ToolServer,
+    Option<Name>,
+    RequestHeaders,
+    Option<OAuthClient>,
+)> {
     let access = context.access();
     let before = access.tools.get(address).filter(|_| new.url.is_some());
     let headers = request_headers(
@@ -215,6 +233,23 @@ async fn parsed(
         }
         None => None,
     };
+    let oauth = match new.oauth {
+        Some(oauth) => Some(oauth_client(oauth)?),
+        None => before
+            .and_then(|row| row.oauth.clone())
+            .filter(|_| new.secret.is_none()),
+    };
+    if let Some(oauth) = &oauth {
+        let usable = usable
+            .as_ref()
+            .filter(|_| new.url.is_some() && headers.of_secret.is_none());
+        let (name, row) = usable.ok_or_else(|| {
+            Failure::invalid("`oauth` needs `url` and `secret`, and no `secret_header`")
+        })?;
+        let to = server(context, caller, &address.tenant, &oauth.token_url).await?;
+        check_bound((name, row), to.origin(), "authorization")
+            .map_err(|failure| failure.finding("with OAuth the secret needs both hosts: that of the tools and that of the token endpoint".to_owned()))?;
+    }
     let server = match (new.url, new.command) {
         (Some(url), None) => {
             let to = server(context, caller, &address.tenant, &url).await?;
@@ -245,7 +280,30 @@ async fn parsed(
         }
         _ => return Err(Failure::invalid("give either `url` or `command`")),
     };
-    Ok((server, secret, headers))
+    Ok((server, secret, headers, oauth))
+}
+
+fn oauth_client(
+    types::OAuthClient {
+        token_url,
+        client_id,
+        scope,
+    }: types::OAuthClient,
+) -> Answer<OAuthClient> {
+    let is_valid = |text: &String| {
+        (1..=OAUTH_TEXT_BYTES_MAX).contains(&text.len())
+            && text.bytes().all(|byte| (b' '..=b'~').contains(&byte))
+    };
+    if !scope.iter().chain([&client_id]).all(is_valid) {
+        return Err(Failure::invalid(format!(
+            "`client_id` and `scope` must have 1 to {OAUTH_TEXT_BYTES_MAX} ASCII characters"
+        )));
+    }
+    Ok(OAuthClient {
+        token_url,
+        client_id,
+        scope,
+    })
 }
 
 pub(crate) async fn set_tool(call: &Call) -> Answer<Plan<'_>> {
@@ -254,11 +312,12 @@ pub(crate) async fn set_tool(call: &Call) -> Answer<Plan<'_>> {
     let access = context.access();
     let before = access.tools.get(&name);
     let (node, event) = permit_write(call, (KIND, &name), before.is_some()).await?;
-    let (server, secret, headers) = parsed(context, caller, &name, new).await?;
+    let (server, secret, headers, oauth) = parsed(context, caller, &name, new).await?;
     let mut row = ToolRow {
         server,
         secret,
         headers,
+        oauth,
         approved: BTreeMap::new(),
         changed: change_record(node, None)?,
     };

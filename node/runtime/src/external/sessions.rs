@@ -6,11 +6,13 @@ use std::{
     time::Duration,
 };
 
-use caxton_access::state::{Access, Binding, RequestHeaders, SecretRow, ToolRow, ToolServer};
+use caxton_access::state::{
+    Access, Binding, OAuthClient, RequestHeaders, SecretRow, ToolRow, ToolServer,
+};
 use caxton_capabilities::{Address, Name, TenantId};
 use caxton_egress::{
     CallFailure, Destination, FailureKind, Masker, SecretValue,
-    tools::{Command, Description, Endpoint, Session},
+    tools::{Command, Description, Endpoint, OAuth, Session},
 };
 use tokio::time::{Instant, timeout};
 
@@ -76,6 +78,7 @@ type Attempt = Option<(Instant, Result<Listing, CallFailure>)>;
 struct Slot {
     server: ToolServer,
     headers: RequestHeaders,
+    oauth: Option<OAuthClient>,
     secret: Option<Arc<SecretValue>>,
     used: Instant,
     /// Locked while a call opens the session or lists its tools.
@@ -127,6 +130,7 @@ impl Sessions {
         let is_same = |slot: &Slot| {
             slot.server == row.server
                 && slot.headers == row.headers
+                && slot.oauth == row.oauth
                 && slot.secret.as_ref().map(Arc::as_ptr) == secret.map(Arc::as_ptr)
         };
         let last = slots
@@ -137,6 +141,7 @@ impl Sessions {
         let slot = Slot {
             server: row.server.clone(),
             headers: row.headers.clone(),
+            oauth: row.oauth.clone(),
             secret: secret.cloned(),
             used: Instant::now(),
             last: Arc::clone(&last),
@@ -147,11 +152,17 @@ impl Sessions {
 }
 
 /// Whether a secret may be given to a server.
+///
+/// SECURITY: with OAuth it must be bound to both servers. One receives the secret, and the other its access tokens.
 pub(super) fn is_bound(binding: &Binding, row: &ToolRow) -> bool {
+    let allows = |url: &str| {
+        Destination::parse(url)
+            .is_ok_and(|to| binding.allows(to.origin(), row.headers.secret_header("authorization")))
+    };
     match &row.server {
-        ToolServer::Url(url) => Destination::parse(url).is_ok_and(|to| {
-            binding.allows(to.origin(), row.headers.secret_header("authorization"))
-        }),
+        ToolServer::Url(url) => {
+            allows(url) && row.oauth.iter().all(|oauth| allows(&oauth.token_url))
+        }
         ToolServer::Command(entry) => binding.commands.contains(entry),
     }
 }
@@ -191,9 +202,25 @@ impl External {
     ) -> Result<Endpoint, CallFailure> {
         let entry = match &row.server {
             ToolServer::Url(url) => {
+                let oauth = row.oauth.clone().map(
+                    |OAuthClient {
+                         token_url,
+                         client_id,
+                         scope,
+                     }| {
+                        Destination::parse(&token_url).map(|token_url| {
+                            Box::new(OAuth {
+                                token_url,
+                                client_id,
+                                scope,
+                            })
+                        })
+                    },
+                );
                 return Ok(Endpoint::Url(
                     Destination::parse(url)?,
                     row.headers.parsed()?,
+                    oauth.transpose()?,
                 ));
             }
             ToolServer::Command(entry) => entry,
