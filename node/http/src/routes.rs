@@ -38,7 +38,7 @@ use crate::{
 };
 
 /// The OpenAPI 3.1 document, which the tests of `caxton-api` make from the table.
-const OPENAPI_JSON: &str = include_str!("../../api/openapi.json");
+const OPENAPI_JSON: &str = include_str!(concat!(env!("OUT_DIR"), "/openapi.json"));
 
 /// The routes of the operations that are served.
 pub(super) fn routes(is_served: fn(&Operation) -> bool) -> Router<Arc<HandlerContext>> {
