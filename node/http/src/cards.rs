@@ -15,8 +15,9 @@ use crate::{
     agents::{agent_record, select},
     call::Call,
     convert::rfc3339_ms,
+    extract::Caller,
     page::{limit, page},
-    permit::Permitted,
+    permit::{HandlerContext, Permitted},
     problem::{Answer, Failure},
 };
 
@@ -27,8 +28,9 @@ const SCHEMA_BYTES_MAX: usize = 16 << 10;
 pub(crate) async fn list_cards(call: &Call) -> Answer<Json<Page<Card>>> {
     let query: CardsQuery = call.query()?;
     let (node, limit) = (call.node()?, limit(query.limit)?);
-    let visible =
-        |record: &AgentRecord| may_send(call, &record.address).then(|| card(node, record));
+    let visible = |record: &AgentRecord| {
+        may_send(&call.context, &call.caller, &record.address).then(|| card(node, record))
+    };
     let found = select(node, None, query.cursor.as_deref(), limit, visible).await?;
     Ok(Json(page(found, limit, |card| {
         format!("{}/{}", card.tenant, card.name)
@@ -38,7 +40,7 @@ pub(crate) async fn list_cards(call: &Call) -> Answer<Json<Page<Card>>> {
 pub(crate) async fn get_card(call: &Call) -> Answer<Json<Card>> {
     let address = call.address("agent")?;
     // Only a denial is audited: the event of a permitted `send` stands for a message.
-    let node = if may_send(call, &address) {
+    let node = if may_send(&call.context, &call.caller, &address) {
         call.keep(call.context.seen(&call.caller))
     } else {
         call.permit(Send, ResourceId::Agent(address.clone()))
@@ -47,9 +49,8 @@ pub(crate) async fn get_card(call: &Call) -> Answer<Json<Card>> {
     Ok(Json(card(node, &agent_record(node, &address).await?)))
 }
 
-fn may_send(call: &Call, agent: &Address) -> bool {
-    call.context
-        .may_on(&call.caller, Send, ResourceId::Agent(agent.clone()))
+pub(crate) fn may_send(context: &HandlerContext, caller: &Caller, agent: &Address) -> bool {
+    context.may_on(caller, Send, ResourceId::Agent(agent.clone()))
 }
 
 fn card(node: &Permitted, record: &AgentRecord) -> Card {

@@ -1,5 +1,5 @@
-//! The list of agents while a partition is handed over: for some milliseconds neither node has its agents, so the nodes are asked
-//! again.
+//! The lists of agents and of their cards while a partition is handed over: for some milliseconds neither node has its agents, so
+//! the nodes are asked again.
 
 use std::{collections::HashSet, time::Duration};
 
@@ -13,7 +13,7 @@ use caxton_api::{
     operations::{List, Merge},
     types::Page,
 };
-use caxton_capabilities::TenantId;
+use caxton_capabilities::{Address, TenantId};
 use serde::Deserialize;
 use tokio::time::sleep;
 
@@ -38,35 +38,44 @@ struct Listed {
 }
 
 impl Forwarding {
-    /// The agents of all nodes.
-    pub(super) async fn list_agents(&self, request: Request, next: Next) -> Answer<Response> {
+    /// The agents or cards of all nodes. `is_listed` says which agents of the directory belong in the list.
+    pub(super) async fn list_agents(
+        &self,
+        list: List,
+        is_listed: impl Fn(&Address) -> bool,
+        request: Request,
+        next: Next,
+    ) -> Answer<Response> {
         let selection = Query::<Selection>::try_from_uri(request.uri()).ok();
         // The directory does not have the states of agents.
         let selection = selection.filter(|selection| selection.state.is_none());
         let Some(Query(selection)) = selection else {
-            return self.ask_all(Merge::List(List::Agents), request, next).await;
+            return self.ask_all(Merge::List(list), request, next).await;
         };
         let ((head, _), mut pauses) = (request.into_parts(), PAUSES_MS.into_iter());
         loop {
             let request = Request::from_parts(head.clone(), Body::empty());
-            let asked = self.ask_all(Merge::List(List::Agents), request, next.clone());
+            let asked = self.ask_all(Merge::List(list), request, next.clone());
             let (head, body) = asked.await?.into_parts();
             let body = to_bytes(body, RESPONSE_BYTES_MAX).await;
             let body =
                 body.map_err(|error| Failure::internal("the response cannot be merged", &error))?;
             let page = serde_json::from_slice::<Page<Listed>>(&body).ok();
-            let has_gap = page.is_some_and(|page| {
-                let agents = self.locations().agents_of(selection.tenant.as_ref());
-                let agents = agents.iter().map(ToString::to_string);
-                page.missing_nodes.is_empty() && omits(&page, selection.cursor.as_deref(), agents)
+            let page = page.filter(|page| page.missing_nodes.is_empty());
+            let gap = page.map_or_else(Vec::new, |page| {
+                let mut agents = self.locations().agents_of(selection.tenant.as_ref());
+                retain_omitted(&mut agents, &page, selection.cursor.as_deref());
+                agents.retain(&is_listed);
+                agents
             });
+            let has_gap = !gap.is_empty();
             match pauses.next().filter(|_| has_gap) {
                 Some(pause) => sleep(Duration::from_millis(pause)).await,
                 None if has_gap => {
                     let mut head = head;
                     head.headers.remove(http::header::CONTENT_LENGTH);
                     let body = self
-                        .with_missing_leaders(&body, selection.tenant.as_ref())
+                        .with_missing_leaders(list, &body, &gap)
                         .map_or(body, Into::into);
                     return Ok(Response::from_parts(head, body.into()));
                 }
@@ -76,13 +85,14 @@ impl Forwarding {
     }
 
     /// The page with the partitions without a leader among the missing nodes. All nodes have answered, but none for them.
-    fn with_missing_leaders(&self, page: &[u8], tenant: Option<&TenantId>) -> Option<Vec<u8>> {
+    /// A list of cards also names those whose new leader has not yet started the agents, because its clients keep it.
+    fn with_missing_leaders(&self, list: List, page: &[u8], gap: &[Address]) -> Option<Vec<u8>> {
         let mut page: Page<serde_json::Value> = serde_json::from_slice(page).ok()?;
-        let agents = self.locations().agents_of(tenant);
-        let placed = agents
+        let placed = gap
             .iter()
             .filter_map(|agent| self.locations().partition_of(agent));
-        let stopped = placed.filter(|(all, id)| all.service.leader_of(*id).is_none());
+        let stopped =
+            placed.filter(|(all, id)| list == List::Cards || all.service.leader_of(*id).is_none());
         let stopped: std::collections::BTreeSet<_> = stopped.map(|(_, id)| id).collect();
         page.missing_nodes = stopped
             .iter()
@@ -92,16 +102,17 @@ impl Forwarding {
     }
 }
 
-/// Whether the page behind `cursor` lacks one of the `agents` that belong on it.
-fn omits(page: &Page<Listed>, cursor: Option<&str>, agents: impl Iterator<Item = String>) -> bool {
+/// Keeps the `agents` that belong on the page behind `cursor`, and are not on it.
+fn retain_omitted(agents: &mut Vec<impl ToString>, page: &Page<Listed>, cursor: Option<&str>) {
     let key = |agent: &Listed| agent_key(&format!("{}/{}", agent.tenant, agent.name));
     let listed: HashSet<String> = page.items.iter().map(key).collect();
     let (after, last) = (cursor.map(agent_key), page.next.as_deref().map(agent_key));
-    agents.map(|agent| agent_key(&agent)).any(|agent| {
+    agents.retain(|agent| {
+        let agent = agent_key(&agent.to_string());
         after.as_ref().is_none_or(|after| agent > *after)
             && last.as_ref().is_none_or(|last| agent <= *last)
             && !listed.contains(&agent)
-    })
+    });
 }
 
 #[cfg(test)]
@@ -129,7 +140,9 @@ mod tests {
                 next: next.map(str::to_owned),
                 ..Page::default()
             };
-            let found = omits(&page, cursor, [agent.to_owned()].into_iter());
+            let mut agents = vec![agent];
+            retain_omitted(&mut agents, &page, cursor);
+            let found = !agents.is_empty();
             assert_eq!(found, expected, "{cursor:?} {next:?} {agent}");
         }
     }

@@ -97,7 +97,9 @@ impl Forwarding {
         next: Next,
     ) -> Answer<Response> {
         if merge == Merge::List(List::Agents) && !self.others().0.is_empty() {
-            return self.list_agents(request, next).await;
+            return self
+                .list_agents(List::Agents, |_| true, request, next)
+                .await;
         }
         if merge == Merge::List(List::Traces)
             && request.method() == Method::GET

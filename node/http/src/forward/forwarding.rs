@@ -11,7 +11,7 @@ use axum::{
 use caxton_access::service::AccessService;
 use caxton_api::{
     codes,
-    operations::{Merge, Operation, Responder},
+    operations::{List, Merge, Operation, Responder},
     paths,
 };
 use caxton_capabilities::{Address, Name, Reason};
@@ -30,8 +30,10 @@ use super::{
 };
 use crate::{
     app::App,
+    cards,
     extract::{Caller, Method, UnauthenticatedRequest},
     observe::traceparent,
+    permit::HandlerContext,
     problem::{Answer, Failure},
 };
 
@@ -394,14 +396,14 @@ fn proof_of_key(
 /// Runs an authenticated request on the node that can answer it, which is another one only if this is a node of a cluster
 /// and no other node has forwarded the request.
 pub(crate) async fn pass(
-    forwarding: Option<&Forwarding>,
+    context: &HandlerContext,
     place: Responder,
     request: Request,
     next: Next,
 ) -> Response {
     let caller = request.extensions().get::<Caller>();
     let is_forwarded = caller.is_none_or(|caller| caller.origin.forwarded_by.is_some());
-    let Some(forwarding) = forwarding else {
+    let Some(forwarding) = &context.forwarding else {
         return next.run(request).await;
     };
     let answered = match place {
@@ -421,6 +423,15 @@ pub(crate) async fn pass(
             let node = routes::node(request.uri().path());
             let node = node.and_then(|node| forwarding.member(&node));
             forwarding.to_node(node, request, next).await
+        }
+        Responder::Everywhere(Merge::List(List::Cards)) => {
+            let caller = caller.cloned();
+            let may_send = |agent: &Address| {
+                caller
+                    .as_ref()
+                    .is_some_and(|caller| cards::may_send(context, caller, agent))
+            };
+            Box::pin(forwarding.list_agents(List::Cards, may_send, request, next)).await
         }
         Responder::Everywhere(merge) => forwarding.everywhere(merge, request, next).await,
         Responder::NodeByNode => forwarding.node_by_node(request, next).await,

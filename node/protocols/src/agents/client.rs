@@ -20,6 +20,8 @@ use crate::json::text;
 const WAIT_MS: u64 = 590_000;
 /// How long a request is repeated while a node or partition does not answer: several elections.
 const FAILOVER: Duration = Duration::from_secs(20);
+/// Shorter, because every list waits so long while a node with pinned agents is down.
+const LIST_FAILOVER: Duration = Duration::from_secs(8);
 const PAUSE: Duration = Duration::from_millis(250);
 const CARDS_PER_PAGE: usize = 500;
 /// Pages of cards that one request reads: 100,000 agents.
@@ -105,15 +107,20 @@ impl Client {
         read(self.get(&fill(paths::CARD, &[tenant, agent])).await?).await
     }
 
+    /// The protocols cannot say that a list is incomplete, so it waits for a failover. The agents of a node that stays down are omitted.
     pub(super) async fn cards(&self, cursor: Option<&str>) -> Result<Page<Card>, Refusal> {
         let cursor = cursor
             .map(|cursor| fill("&cursor={}", &[cursor]))
             .unwrap_or_default();
-        read(
-            self.get(&format!("{}?limit={CARDS_PER_PAGE}{cursor}", paths::CARDS))
-                .await?,
-        )
-        .await
+        let path = format!("{}?limit={CARDS_PER_PAGE}{cursor}", paths::CARDS);
+        let deadline = Instant::now() + LIST_FAILOVER;
+        loop {
+            let page: Page<Card> = read(self.get(&path).await?).await?;
+            if page.missing_nodes.is_empty() || Instant::now() >= deadline {
+                return Ok(page);
+            }
+            sleep(PAUSE).await;
+        }
     }
 
     /// The items for the cards of all pages.
