@@ -119,10 +119,11 @@ fn released_paths_parameters_and_fields_still_exist() -> Result<()> {
     assert!(lost.is_empty(), "no longer offered: {lost:#?}");
     let is_released = |fact: &&String| {
         let operation = fact.split_inclusive(':').next().unwrap_or_default();
-        released
-            .offers
-            .iter()
-            .any(|known| known.starts_with(operation))
+        // A new object may require fields, unless it is required itself.
+        let place = fact
+            .rsplit_once(" has ")
+            .map_or(operation, |(object, _)| object);
+        released.offers.iter().any(|known| known.starts_with(place))
     };
     let stricter = Vec::from_iter(
         current

@@ -87,6 +87,15 @@ pub(crate) fn login(operator: &str) -> String {
     token(&issuers_key(), "EdDSA", json!({ "sub": operator }))
 }
 
+/// A token of the same issuer for an end user of the audience `shop`.
+pub(crate) fn user_token(subject: &str) -> String {
+    token(
+        &issuers_key(),
+        "EdDSA",
+        json!({ "sub": subject, "aud": "shop", "groups": ["staff"] }),
+    )
+}
+
 /// A token for `ann` and this cluster; the claims in `more` replace its own.
 fn token(key: &Ed25519KeyPair, algorithm: &str, more: Value) -> String {
     let now = now_s();

@@ -49,6 +49,7 @@ mod output_formats;
 pub(crate) mod permissions;
 mod policies;
 mod projects;
+mod protocols;
 mod quotas;
 mod rate_limits;
 mod replies;
@@ -69,6 +70,7 @@ mod timers;
 mod topics;
 mod upgrade;
 mod upgrade_kills;
+mod users;
 
 use anyhow::{Context as _, Result};
 use caxton_cluster_tests::{Home, NodeProcess, operator::Operator};

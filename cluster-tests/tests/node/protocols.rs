@@ -1,0 +1,131 @@
+//! Cards, and what the translations of other protocols share with the REST API. `.ci/clients` has their official clients.
+
+use anyhow::Result;
+use caxton_api::paths::{self, fill};
+use caxton_cli::client::Request;
+use serde_json::{Value, json};
+
+use crate::node::{
+    jwt::configured,
+    permissions::callers::{call, text, with_key},
+    shell::succeed,
+};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn card_is_kept_by_a_deployment_and_removed_by_an_empty_flag() -> Result<()> {
+    let (home, _node, admin) = configured("")?;
+    let schema = r#"{"type":"object"}"#;
+    for (flags, expected) in [
+        (
+            &*format!("--description Repeats --input-schema '{schema}'"),
+            json!([1, "Repeats", schema]),
+        ),
+        ("--env A=1", json!([2, "Repeats", schema])),
+        ("--input-schema ''", json!([3, "Repeats", null])),
+        (
+            &format!("--input-schema '{schema}'"),
+            json!([4, "Repeats", schema]),
+        ),
+        ("--description ''", json!([5, null, null])),
+    ] {
+        succeed(&home, &format!("caxton agent deploy demo:echo {flags}"))?;
+        let card = call(
+            &admin,
+            "GET",
+            &fill(paths::CARD, &["default", "echo"]),
+            Value::Null,
+        )
+        .await?;
+        assert_eq!(
+            json!([card["version"], card["description"], card["input_schema"]]),
+            expected,
+            "{flags}"
+        );
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_protocol_reaches_only_the_agents_of_its_credential_within_its_trace() -> Result<()> {
+    let (home, _node, admin) = configured("")?;
+    succeed(
+        &home,
+        "for name in one two; do caxton agent deploy demo:echo --name $name --description Repeats || exit; done",
+    )?;
+    let key = call(
+        &admin,
+        "POST",
+        paths::API_KEYS,
+        json!({ "name": "shop", "scopes": ["send default/one"] }),
+    )
+    .await?;
+    let shop = with_key(&admin, Some(text(&key, "key")?))?;
+    let rpc = |method: &str, params: Value| json!({ "jsonrpc": "2.0", "id": 1, "method": method, "params": params });
+    for (path, body, pointer) in [
+        (paths::OPENAI_MODELS, Value::Null, "/data"),
+        (paths::MCP, rpc("tools/list", json!({})), "/result/tools"),
+    ] {
+        let listed = call(
+            &shop,
+            if body.is_null() { "GET" } else { "POST" },
+            path,
+            body,
+        )
+        .await?;
+        assert_eq!(
+            listed
+                .pointer(pointer)
+                .and_then(Value::as_array)
+                .map(Vec::len),
+            Some(1),
+            "{listed}"
+        );
+    }
+    assert_eq!(
+        call(&shop, "GET", paths::A2A_ONLY_CARD, Value::Null).await?["name"],
+        "one"
+    );
+    for agent in ["one", "two"] {
+        let message = json!({ "message": { "messageId": "m", "parts": [{ "text": "ä\n" }] } });
+        for (path, body, pointer) in [
+            (
+                paths::OPENAI_CHAT.to_owned(),
+                json!({ "model": agent, "messages": [{ "role": "user", "content": "ä\n" }] }),
+                "/choices/0/message/content",
+            ),
+            (
+                paths::MCP.to_owned(),
+                rpc(
+                    "tools/call",
+                    json!({ "name": agent, "arguments": { "message": "ä\n" } }),
+                ),
+                "/result/content/0/text",
+            ),
+            (
+                fill(paths::A2A, &["default", agent]),
+                rpc("SendMessage", message),
+                "/result/message/parts/0/text",
+            ),
+        ] {
+            let response = shop
+                .send(Request::new("POST".parse()?, path).json(&body)?)
+                .await?;
+            let trace = response.headers()["x-trace-id"].to_str()?.to_owned();
+            let body: Value = serde_json::from_slice(&shop.bytes(response).await?)?;
+            assert_eq!(
+                body.pointer(pointer) == Some(&json!("ä\n")),
+                agent == "one",
+                "{body}"
+            );
+            if agent == "one" {
+                let trace =
+                    call(&admin, "GET", &fill(paths::TRACE, &[&trace]), Value::Null).await?;
+                assert_eq!(trace["messages"][0]["receiver"], "default/one");
+            }
+        }
+    }
+    // The log has the first denial, and counts its repetitions.
+    let denials = succeed(&home, "caxton audit list --type authorization.deny")?;
+    assert!(denials.contains("default/two"), "{denials}");
+    Ok(())
+}
