@@ -129,3 +129,23 @@ async fn each_protocol_reaches_only_the_agents_of_its_credential_within_its_trac
     assert!(denials.contains("default/two"), "{denials}");
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_error_of_openais_paths_has_the_message_that_its_clients_show() -> Result<()> {
+    let (_home, _node, admin) = configured("")?;
+    let stranger = with_key(&admin, None)?;
+    for (client, path, status, expected) in [
+        (&stranger, paths::OPENAI_MODELS, 401, "API key"),
+        (&admin, "/v1/responses", 404, "openai.chat(MODEL)"),
+    ] {
+        let response = client.send(Request::new("GET".parse()?, path)).await?;
+        assert_eq!(response.status().as_u16(), status);
+        let body: Value = serde_json::from_slice(&client.bytes(response).await?)?;
+        assert!(
+            text(&body["error"], "message")?.contains(expected),
+            "{body}"
+        );
+        assert_eq!(body["status"], status);
+    }
+    Ok(())
+}

@@ -231,6 +231,10 @@ async fn only_listed_origins_may_use_only_the_operations_of_users() -> Result<()
                     .headers()
                     .contains_key("access-control-allow-credentials")
         );
+        if method == "OPTIONS" && allowed.is_none() {
+            let body = browser.bytes(response).await?;
+            assert!(String::from_utf8_lossy(&body).contains("api.allowed_origins"));
+        }
     }
     Ok(())
 }

@@ -314,7 +314,7 @@ async fn known_caller(
     let mut answer = match responder {
         Responder::Here => next.run(request).await,
         // Boxed, so that requests that are answered here do not pay for its size.
-        place => Box::pin(pass(&context, place, request, next)).await,
+        place => Box::pin(pass(context, place, request, next)).await,
     };
     if let Some(failure) = answer.extensions_mut().remove::<Failure>() {
         answer.extensions_mut().insert(context.explained(failure));

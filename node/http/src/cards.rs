@@ -141,7 +141,7 @@ fn compact_schema(text: &str) -> Result<String, String> {
         description: String::new(),
         input_schema,
     };
-    tool.defect()
+    tool.mistake()
         .map_or_else(|| Ok(tool.input_schema.to_string()), Err)
 }
 
@@ -163,6 +163,8 @@ mod tests {
         .unwrap();
         assert_eq!(card.description.as_deref(), Some("One.\nTwo."));
         assert_eq!(card.input_schema.as_deref(), Some(r#"{"type":"object"}"#));
+        let of_zod = r#"{"$schema": "http://json-schema.org/draft-07/schema#", "type": "object"}"#;
+        assert!(card_of(Some("a"), Some(of_zod)).await.is_ok());
         assert!(
             card_of(Some(&"ä".repeat(DESCRIPTION_CHARS_MAX)), None)
                 .await
@@ -182,6 +184,16 @@ mod tests {
             (Some("a\u{1b}[2J"), None, "control characters"),
             (None, Some("{}"), "needs a description"),
             (Some("a"), Some(&*large), "16384 bytes"),
+            (
+                Some("a"),
+                Some(r#"{"type": "object", "properties": {"a": {"type": "strin"}}}"#),
+                "2020-12",
+            ),
+            (
+                Some("a"),
+                Some(r##"{"type": "object", "properties": {"a": {"$ref": "#/$defs/no"}}}"##),
+                "2020-12",
+            ),
             (Some("a"), Some("{"), "invalid JSON"),
             (Some("a"), Some(r#"{"type": "string"}"#), "are an object"),
             (

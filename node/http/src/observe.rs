@@ -31,6 +31,8 @@ const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 const X_TRACE_ID: HeaderName = HeaderName::from_static("x-trace-id");
 /// The route of requests that match none.
 const UNMATCHED: &str = "unmatched";
+const NOT_OF_OPENAI: &str = "of OpenAI's API, only /v1/chat/completions and /v1/models are served; with the AI SDK, use `openai.chat(MODEL)`";
+const NO_PREFLIGHT: &str = "a page can use only the operations of end users, and only if its origin is in api.allowed_origins";
 
 /// Runs the request with its timeout, and logs the outcome.
 pub(super) async fn observe(
@@ -103,6 +105,9 @@ struct Line {
     is_forwarded: bool,
     /// Whether a page of the console only reads.
     is_page: bool,
+    /// Whether the path is one of OpenAI's API.
+    is_of_openai: bool,
+    is_preflight: bool,
     status: Option<StatusCode>,
 }
 
@@ -125,6 +130,11 @@ impl Line {
                         .get::<crate::console::FromConsole>()
                         .is_some()
                     || (is_forwarded && request.headers().contains_key(crate::forward::CONSOLE))),
+            is_of_openai: request.uri().path().starts_with("/v1/"),
+            is_preflight: request.method() == Method::OPTIONS
+                && request
+                    .headers()
+                    .contains_key(header::ACCESS_CONTROL_REQUEST_METHOD),
             status: None,
         }
     }
@@ -144,6 +154,14 @@ impl Line {
             None if is_json(answer.headers()) => return answer,
             None => Failure::of_status(status),
         };
+        let failure =
+            if self.is_of_openai && self.route == UNMATCHED && status == StatusCode::NOT_FOUND {
+                Failure::not_found(NOT_OF_OPENAI)
+            } else if self.is_preflight {
+                failure.finding(NO_PREFLIGHT.to_owned())
+            } else {
+                failure
+            };
         let code = failure.code();
         failure.log_cause(trace, &self.route);
         // SECURITY: the name of the node would show that an agent exists which the caller may not read.
@@ -153,7 +171,11 @@ impl Line {
         } else {
             failure
         };
-        failure.render(answer, trace)
+        if self.is_of_openai {
+            failure.render_for_openai(answer, trace)
+        } else {
+            failure.render(answer, trace)
+        }
     }
 }
 

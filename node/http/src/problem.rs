@@ -209,7 +209,24 @@ impl Failure {
 
     /// The whole response, with the headers of `answer`.
     pub(super) fn render(&self, answer: Response, trace: TraceId) -> Response {
-        let body = serde_json::to_vec(&self.problem(trace)).unwrap_or_default();
+        self.render_as(answer, &self.problem(trace))
+    }
+
+    /// As [`Self::render`], with the member `error` that clients of OpenAI's API show.
+    pub(super) fn render_for_openai(&self, answer: Response, trace: TraceId) -> Response {
+        let problem = self.problem(trace);
+        let mut body =
+            caxton_protocols::openai_error(problem.status, &problem.code, &problem.detail);
+        if let (Some(body), Ok(serde_json::Value::Object(members))) =
+            (body.as_object_mut(), serde_json::to_value(&problem))
+        {
+            body.extend(members);
+        }
+        self.render_as(answer, &body)
+    }
+
+    fn render_as(&self, answer: Response, body: &impl serde::Serialize) -> Response {
+        let body = serde_json::to_vec(body).unwrap_or_default();
         let (mut head, _) = answer.into_parts();
         head.status = status(self.0.code);
         let headers = &mut head.headers;

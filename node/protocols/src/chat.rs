@@ -51,7 +51,8 @@ impl ResponseHead {
 }
 
 /// The body of an error response, or the data of the event that ends a stream.
-pub(crate) fn error(status: u16, code: &str, message: &str) -> Value {
+#[must_use]
+pub fn error(status: u16, code: &str, message: &str) -> Value {
     let kind = match status {
         401 => "authentication_error",
         403 => "permission_error",

@@ -13,3 +13,5 @@ pub mod agents;
 mod chat;
 mod json;
 pub mod models;
+
+pub use chat::error as openai_error;

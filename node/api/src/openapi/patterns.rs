@@ -123,6 +123,7 @@ const PARAMETERS: &[(&str, &str, &str)] = &[
     ("", "entity", ENTITY),
     ("", "agent", NAME),
     ("list_agents", "cursor", FULL_ADDRESS),
+    ("list_cards", "cursor", FULL_ADDRESS),
     ("list_log", "cursor", NUMBER_CURSOR),
     ("list_partitions", "cursor", NUMBER_CURSOR),
     ("list_audit", "cursor", NUMBER_CURSOR),

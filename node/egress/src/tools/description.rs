@@ -58,6 +58,19 @@ impl Description {
         )
     }
 
+    /// As [`Self::defect`], but also what would be repaired: for a schema whose author can correct it.
+    #[must_use]
+    pub fn mistake(&self) -> Option<String> {
+        self.defect().or_else(|| {
+            let reason = compiled(&self.input_schema).err()?;
+            Some(
+                FailureKind::Invalid
+                    .because(format!("it is not valid JSON Schema 2020-12: {reason}"))
+                    .reason,
+            )
+        })
+    }
+
     /// Validates arguments against the schema. It can take a second of processor time.
     ///
     /// # Errors
