@@ -10,6 +10,7 @@ Tests decide the order of events with gates instead of times. A gate is closed u
 | the same with `item=TEXT` | a call has that item instead of `pen` |
 | the same with a `response_format` | `{"item": "pen"}` |
 | `/v1/embeddings` | for each text the vector `[LENGTH, 0.1]` |
+| `/mcp` | a server of tools, whose `buy` answers `bought ITEM` |
 | `/echo` | the method, the headers and the body of the request |
 | `/status/N`, `/bytes/N`, `/redirect` | that status; that many bytes; a redirect to `/echo` |
 | `/live/NAME` | `first €` but for its last byte, and when the gate opens that byte and ` second` |
@@ -155,6 +156,21 @@ def anthropic_events(prompt: Prompt) -> Iterator[str]:
     yield event("message_stop")
 
 
+def mcp_result(call: dict[str, Any]) -> dict[str, Any] | None:
+    match call["method"]:
+        case "initialize":
+            server = {"name": "shop", "version": "1"}
+            return {"protocolVersion": "2025-11-25", "capabilities": {"tools": {}}, "serverInfo": server}
+        case "tools/list":
+            schema = {"type": "object", "properties": {"item": {"type": "string"}}, "required": ["item"]}
+            return {"tools": [{"name": "buy", "description": "Buys an item", "inputSchema": schema}]}
+        case "tools/call":
+            item = call["params"]["arguments"]["item"]
+            record(f"order of {item}")
+            return {"content": [{"type": "text", "text": f"bought {item}"}]}
+    return None
+
+
 def live(name: str) -> Iterator[bytes]:
     text = "first € second".encode()
     yield text[:8]
@@ -208,6 +224,11 @@ class Handler(BaseHTTPRequestHandler):
             case ["v1", "embeddings"]:
                 texts = enumerate(json.loads(body)["input"])
                 self.respond_json({"data": [{"index": index, "embedding": [len(text), 0.1]} for index, text in texts]})
+            case ["mcp"]:
+                call = json.loads(body) if body else {"method": ""}
+                if (result := mcp_result(call)) is None:
+                    return self.respond("", 202 if call["method"].startswith("notifications/") else 400)
+                self.respond_json({"jsonrpc": "2.0", "id": call["id"], "result": result})
             case ["echo"]:
                 headers = {name.lower(): value for name, value in self.headers.items()}
                 self.respond_json(

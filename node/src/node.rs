@@ -335,7 +335,7 @@ impl Node {
                 external: Arc::clone(&external),
             };
             Arc::new(WithDevices {
-                programs,
+                programs: Arc::new(programs),
                 devices: devices.clone(),
             })
         })

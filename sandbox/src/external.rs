@@ -119,7 +119,7 @@ impl ExternalCall {
     ///
     /// # Errors
     /// [`AgentError::Quota`].
-    pub(crate) fn check(&self, limits: &Limits) -> Result<(), AgentError> {
+    pub fn check(&self, limits: &Limits) -> Result<(), AgentError> {
         let (bytes, items) = match self {
             Self::Fetch(request) | Self::FetchStream(request) => {
                 let headers = request.headers.iter();

@@ -41,7 +41,7 @@ pub struct CreateEnrollToken {
     /// Permit only this name or tenant/name; if it is a remote agent already, the enrolment replaces its key and keeps its groups and other settings
     #[arg(long, value_name = "AGENT", add = ArgValueCandidates::new(complete::agents))]
     pub agent: Option<String>,
-    /// A right of the agents, such as 'send acme/billing'; can be repeated. If absent, they may send within the tenant
+    /// A right of the agents, such as 'send acme/billing', 'model default' or 'tool shop/*'; can be repeated. If absent, they may send within the tenant
     #[arg(long = "right", value_name = "RIGHT")]
     pub rights: Vec<String>,
     /// A service under which other agents find them; can be repeated

@@ -31,12 +31,20 @@ async fn create(app: &App, args: CreateEnrollToken) -> Result<Exit, CliError> {
     let tenant = agent
         .as_ref()
         .map_or(home.as_str(), |at| at.tenant.as_str());
+    let expanded = |right: &String| {
+        let tenant = tenant.parse();
+        tenant.map_or_else(
+            |_| right.clone(),
+            |tenant| caxton_capabilities::expand_right(right, &tenant),
+        )
+    };
+    let rights: Vec<_> = args.rights.iter().map(expanded).collect();
     let new = NewEnrollmentToken {
         name: args.name.to_string(),
         tenant: Some(tenant.to_owned()),
         agent: agent.as_ref().map(|at| at.agent.to_string()),
         groups: args.groups.iter().map(ToString::to_string).collect(),
-        rights: Some(args.rights).filter(|rights| !rights.is_empty()),
+        rights: Some(rights).filter(|rights| !rights.is_empty()),
         services: args.services.iter().map(ToString::to_string).collect(),
         topics: args.topics.iter().map(ToString::to_string).collect(),
         protocols: args.protocols,

@@ -170,6 +170,13 @@ impl Program {
         serde_json::from_str(&line).with_context(|| format!("not JSON: `{line}`"))
     }
 
+    /// Ends its input, and waits until the service has closed the socket.
+    pub(crate) async fn close(&mut self) -> Result<()> {
+        self.0.shutdown().await?;
+        while self.0.read_line(&mut String::new()).await? > 0 {}
+        Ok(())
+    }
+
     pub(crate) async fn request(&mut self, line: Value) -> Result<Value> {
         self.write(line).await?;
         self.read().await

@@ -196,6 +196,7 @@ pub(crate) const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "caxton-partitions",
             "caxton-pki",
             "caxton-remote",
+            "caxton-runtime",
         ],
     ),
     (

@@ -4,10 +4,14 @@
 //! |---|---|
 //! | `sessions` | opens, continues and ends sessions |
 //! | `requests` | performs the lines of a device, in their order |
-//! | `instance` | delivers messages: the instance of a remote agent |
+//! | `delivery` | delivers a message, and waits for its end |
+//! | `calls` | the calls that a device makes for a message: models, tools and parts |
+//! | `instance` | the instance of a remote agent, as its actor uses it |
 //! | `convert` | messages between lines and envelopes |
 
+mod calls;
 mod convert;
+mod delivery;
 mod instance;
 mod requests;
 mod sessions;
@@ -37,7 +41,7 @@ use crate::{
     relay::{Frame, ToGateway},
     rows::{self, SessionRecord},
 };
-use instance::Delivery;
+use delivery::Delivery;
 pub use instance::WithDevices;
 use requests::Work;
 
@@ -57,6 +61,14 @@ struct Link {
     calls: Option<(Arc<Semaphore>, DropGuard)>,
 }
 
+/// The client that has sent a line.
+#[derive(Clone)]
+struct Client {
+    node: Name,
+    connection: ConnectionId,
+    id: ClientId,
+}
+
 struct OpenSession {
     record: SessionRecord,
     lease: Lease<SessionId>,
@@ -72,6 +84,8 @@ struct State {
     /// Whether the actor knows that the device listens, or has not asked.
     is_actor_online: bool,
     delivery: Option<Delivery>,
+    /// The number of the last one.
+    deliveries: u64,
     /// The last delivered message, without its content.
     cause: Option<Arc<Envelope>>,
     queue: VecDeque<Work>,

@@ -66,9 +66,7 @@ fn card(node: &Permitted, record: &AgentRecord) -> Card {
         description: own.description,
         input_schema: own.input_schema,
         has_entities: version.is_some_and(|version| version.entities.is_some()),
-        has_journal: version.is_some_and(|version| {
-            !version.is_remote() && node.wasm.journal_bytes(&version.limits) > 0
-        }),
+        has_journal: version.is_some_and(|version| node.wasm.journal_bytes(version) > 0),
     }
 }
 

@@ -53,7 +53,8 @@ pub(crate) struct AgentHost {
     /// The keys that a migration reads, or a query beside a run. Neither may have other effects.
     copy: Option<Arc<KeyCopy>>,
     pub(crate) run: Option<Arc<Run>>,
-    limits: Arc<Limits>,
+    is_remote: bool,
+    pub(crate) limits: Arc<Limits>,
     pub(crate) requests: Arc<Requests>,
     effects: Mutex<Effects>,
 }
@@ -240,6 +241,7 @@ impl AgentHost {
             has_met_stopped: AtomicBool::new(false),
             copy: order.copy.clone(),
             run: order.run.clone(),
+            is_remote: order.version.is_remote(),
             limits,
             requests: Arc::default(),
             effects: Mutex::default(),

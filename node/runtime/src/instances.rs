@@ -10,7 +10,8 @@ use caxton_actors::{
         Version,
     },
 };
-use caxton_sandbox::{Host, Reservation};
+use caxton_capabilities::Address;
+use caxton_sandbox::{Host, Limits, Reservation};
 use futures_util::future::BoxFuture;
 
 use crate::{
@@ -27,7 +28,7 @@ impl Programs for ProgramHost {
     }
 
     fn journal_limit(&self, version: &Version) -> usize {
-        self.wasm.journal_bytes(&version.limits)
+        self.wasm.journal_bytes(version)
     }
 
     fn run_time_limit(&self, version: &Version) -> Duration {
@@ -59,6 +60,25 @@ impl InstanceSlot for Reserved {
 }
 
 impl ProgramHost {
+    pub(crate) fn limits_of(&self, version: &Version) -> Result<Limits, ProgramFailure> {
+        let limits = self.wasm.check_limits(&version.limits);
+        limits.map_err(|error| ProgramFailure::lasting("limits", error.to_string()))
+    }
+
+    /// Fails if this node cannot use a secret that the agent needs.
+    pub(crate) async fn require_secrets(
+        &self,
+        agent: &Address,
+        version: &Version,
+        has_placeholders: bool,
+    ) -> Result<(), ProgramFailure> {
+        let lacked = match self.external.lacks_secret(agent, version, has_placeholders) {
+            None => Box::pin(self.external.still_lacks_secret(agent)).await,
+            lacked => lacked,
+        };
+        lacked.map_or(Ok(()), |reason| Err(ProgramFailure::unavailable(reason)))
+    }
+
     /// Starts an instance in `slot`, or else in a new one.
     fn start_in(
         &self,
@@ -86,27 +106,11 @@ impl ProgramHost {
                 lasting: true,
                 exception: None,
             })?;
-            let limits = node
-                .wasm
-                .check_limits(&order.version.limits)
-                .map_err(|error| ProgramFailure {
-                    kind: "limits",
-                    reason: error.to_string(),
-                    own: None,
-                    lasting: true,
-                    exception: None,
-                })?;
+            let limits = node.limits_of(&order.version)?;
             let has_placeholders =
                 (program.imports().iter()).any(|name| name.starts_with("caxton:agent/secrets"));
-            if let Some(reason) =
-                node.external
-                    .lacks_secret(&agent, &order.version, has_placeholders)
-            {
-                return Err(ProgramFailure::unavailable(reason));
-            }
-            if let Some(reason) = Box::pin(node.external.still_lacks_secret(&agent)).await {
-                return Err(ProgramFailure::unavailable(reason));
-            }
+            node.require_secrets(&agent, &order.version, has_placeholders)
+                .await?;
             let tenant = order.address.tenant.as_str();
             let slot = match slot {
                 Some(slot) => slot,

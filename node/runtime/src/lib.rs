@@ -9,6 +9,7 @@
 //! | `imports` | the functions that a program can call on its node: the imports of its contract |
 //! | `calls`, `triggers` | calls of other agents; timers and subscriptions |
 //! | [`external`] | calls of HTTP servers, models and tools, and their secrets |
+//! | [`remote`] | the calls of a program that runs on a device |
 //! | `messages`, `failures` | convert messages and errors between programs and actors |
 //! | [`refusals`] | reports refused messages in the log of their sender |
 //! | [`host`] | the parts of a node that programs use |
@@ -32,5 +33,6 @@ mod instances;
 mod messages;
 pub mod programs;
 pub mod refusals;
+pub mod remote;
 pub mod runnable;
 mod triggers;

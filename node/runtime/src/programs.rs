@@ -311,12 +311,15 @@ impl Wasm {
         usize::try_from(self.limit(own, "message_bytes")).unwrap_or_default()
     }
 
-    /// The same for `journal_bytes`.
-    pub fn journal_bytes(&self, own: &BTreeMap<String, u64>) -> usize {
-        usize::try_from(self.limit(own, "journal_bytes")).unwrap_or_default()
+    /// The limit `journal_bytes` of a version. The node's default does not apply to remote agents.
+    pub fn journal_bytes(&self, version: &caxton_actors::ports::Version) -> usize {
+        if version.is_remote() && !version.limits.contains_key("journal_bytes") {
+            return 0;
+        }
+        usize::try_from(self.limit(&version.limits, "journal_bytes")).unwrap_or_default()
     }
 
-    /// The same for `run_time`.
+    /// The limit `run_time` of a program with these limits of its own.
     pub fn run_time(&self, own: &BTreeMap<String, u64>) -> Duration {
         Duration::from_millis(self.limit(own, "run_time"))
     }

@@ -14,6 +14,9 @@
 //! Inputs are *rewound* from the first one that cannot be repeated, such as the beginning of a stream that did not end. A later
 //! call that had succeeded is then found by its request, at any position. So that it has the same request, each call is
 //! preceded by the times and random numbers of the rewound call at its position.
+//!
+//! A program outside the sandbox has inputs that the node does not see, so its journal is *unordered*: it has only calls, each is
+//! found by its request, and no attempt diverges.
 
 #[cfg(test)]
 mod tests;
@@ -128,6 +131,7 @@ pub(super) struct Core {
     unclaimed: Vec<(u32, [u8; 32])>,
     next_call: u32,
     may_diverge: bool,
+    is_unordered: bool,
     /// The targets of the attempt's calls so far.
     targets: Vec<String>,
     /// The calls of which the attempt has received an event.
@@ -174,6 +178,14 @@ impl Core {
         }
         core.inputs_at_start = kept;
         core
+    }
+
+    /// Sets whether the program runs outside the sandbox.
+    pub(super) fn unordered(self, is_unordered: bool) -> Self {
+        Self {
+            is_unordered,
+            ..self
+        }
     }
 
     fn apply(&mut self, entry: Entry) {
@@ -326,10 +338,16 @@ impl Core {
         &mut self,
         request: CallRequest,
     ) -> Result<(u32, Option<StoredResult>), Halt> {
-        let repeated = self.take(|input| match input {
+        let same = |input: &Input| match input {
             Input::Begun(call, stored) if stored.digest == request.digest => Some(*call),
             _ => None,
-        })?;
+        };
+        let repeated = if self.is_unordered {
+            let position = self.inputs.iter().position(|input| same(input).is_some());
+            position.and_then(|position| same(&self.inputs.remove(position)?))
+        } else {
+            self.take(same)?
+        };
         self.targets.push(request.target.clone());
         let call = match repeated {
             Some(call) => call,
@@ -359,6 +377,9 @@ impl Core {
         {
             return Ok(WaitResult::Known(Some(*call)));
         }
+        if self.is_unordered {
+            return Ok(WaitResult::Open);
+        }
         self.is_choice = has_timeout || calls.len() > 1;
         let stored = self.take(|input| match input {
             Input::Ready(call) if call.map_or(has_timeout, |call| calls.contains(&call)) => {
@@ -373,6 +394,9 @@ impl Core {
     /// Ends a wait that was [`WaitResult::Open`].
     pub(super) fn ready(&mut self, call: Option<u32>) -> Result<(), Halt> {
         self.received.extend(call);
+        if self.is_unordered {
+            return Ok(());
+        }
         self.append(Entry::Input(Input::Ready(call)), self.is_choice)
     }
 
@@ -383,7 +407,7 @@ impl Core {
             .iter()
             .find(|input| matches!(input, Input::Begun(..)));
         omitted
-            .filter(|_| !self.may_diverge)
+            .filter(|_| !self.may_diverge && !self.is_unordered)
             .map_or(Ok(()), |input| Err(self.diverged_at(input)))
     }
 

@@ -147,7 +147,8 @@ impl Run {
             earlier_state,
             tasks,
             state: Mutex::new(State {
-                core: Core::new(entries, programs.journal_limit(version)),
+                core: Core::new(entries, programs.journal_limit(version))
+                    .unordered(version.is_remote()),
                 rows,
                 commit: None,
                 record: RunRecord {

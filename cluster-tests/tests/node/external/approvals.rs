@@ -40,7 +40,7 @@ async fn guarded_site() -> Result<Site> {
     with_policy(site("").await?)
 }
 
-fn with_policy(site: Site) -> Result<Site> {
+pub(super) fn with_policy(site: Site) -> Result<Site> {
     site.deploy("bank", "--right 'send default/*' --right 'model default'")?;
     fs::write(site.home.path().join("held.cedar"), POLICY)?;
     site.sh("caxton policy apply held.cedar")?;
@@ -60,7 +60,7 @@ impl Site {
         Ok(until("an approval", pending).await?.id)
     }
 
-    async fn approve(&self, run: &str) -> Result<()> {
+    pub(super) async fn approve(&self, run: &str) -> Result<()> {
         self.sh(&format!(
             "caxton approval approve {} --yes",
             self.held(run).await?
@@ -68,7 +68,7 @@ impl Site {
         .map(drop)
     }
 
-    async fn refuse(&self, run: &str) -> Result<()> {
+    pub(super) async fn refuse(&self, run: &str) -> Result<()> {
         self.sh(&format!(
             "caxton approval refuse {} --reason 'too much'",
             self.held(run).await?

@@ -19,6 +19,7 @@ pub(super) mod server;
 mod streams;
 mod tasks;
 mod tools;
+mod workers;
 
 use anyhow::{Context as _, Result, ensure};
 use caxton_cluster_tests::{

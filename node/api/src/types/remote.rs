@@ -22,8 +22,8 @@ pub struct NewEnrollmentToken {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(test, schema(max_items = 16))]
     pub groups: Vec<String>,
-    /// Rights of the agents, each `send PATTERN` and within the rights of the caller. Absent: to send within the tenant.
-    /// At most 32.
+    /// Rights of the agents, each to `send`, `model` or `tool` and within the rights of the caller. Absent: to send within
+    /// the tenant. At most 32.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schema(max_items = 32))]
     pub rights: Option<Vec<String>>,
@@ -73,7 +73,7 @@ pub struct EnrollmentToken {
     pub agent: Option<String>,
     /// Groups of the agents.
     pub groups: Vec<String>,
-    /// Rights of the agents, each `send PATTERN`.
+    /// Rights of the agents, each `ACTION PATTERN`.
     pub rights: Vec<String>,
     /// Services that the agents offer.
     pub services: Vec<String>,

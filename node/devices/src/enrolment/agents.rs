@@ -7,12 +7,22 @@ use caxton_actors::{
     ports::{Accepts, AgentRecord, Card, PartitionId, REMOTE_PROGRAM, Version},
     registry::{Deployment, RegistryError},
 };
-use caxton_capabilities::{Address, AgentId, Name, Principal, Triggers};
+use caxton_capabilities::{Action, Address, AgentId, Grant, Name, Principal, Triggers};
 use caxton_partitions::Placement;
 use caxton_remote::protocol::RefusalKind;
 
 use super::{Answer, LEADER_TIMEOUT, patiently, unavailable};
 use crate::{AgentSettings, Devices, TokenTerms, calls::Call};
+
+/// That of `caxton agent deploy --journal`.
+const JOURNAL_BYTES: u64 = 32 << 20;
+
+/// An agent that may call a model or a tool has a journal.
+fn limits_for(rights: &[String]) -> BTreeMap<String, u64> {
+    let mut grants = rights.iter().filter_map(|text| text.parse::<Grant>().ok());
+    let makes_calls = grants.any(|grant| matches!(grant.action, Action::Model | Action::Tool));
+    BTreeMap::from_iter(makes_calls.then(|| ("journal_bytes".to_owned(), JOURNAL_BYTES)))
+}
 
 impl Devices {
     pub(crate) async fn at_home<T: serde::de::DeserializeOwned>(
@@ -136,7 +146,7 @@ impl Devices {
             by: Principal::Operator(terms.created_by),
             program: REMOTE_PROGRAM,
             source: "remote".to_owned(),
-            limits: BTreeMap::new(),
+            limits: limits_for(&terms.settings.rights),
             protocols: terms.settings.protocols,
             services: terms.settings.services,
             rights: terms.settings.rights,

@@ -1,342 +1,68 @@
-//! The instance of a remote agent: passes a message to the device, and turns its `done` into the reaction.
-//!
-//! So the agent's actor keeps order, retries and dead letters, and commits a reply together with the end of its message.
+//! The instance of a remote agent, as its actor uses it.
 
 use std::{sync::Arc, time::Duration};
 
 use caxton_actors::{
-    agent::HEALTH_CONTENT_TYPE,
-    envelope::{self, Envelope},
-    gateway::RouteRequest,
+    agent::{HEALTH_CONTENT_TYPE, Run},
+    envelope::{Envelope, Spending},
     ports::{
         Delivered, Instance, ProgramFailure, Programs, Progress, Reaction, Rest, StartOrder, Usage,
         Version,
     },
 };
-use caxton_capabilities::{Address, MessageId, Performative, Principal};
-use caxton_remote::{
-    gateway::ClientId,
-    protocol::{Event, Outgoing},
-};
+use caxton_capabilities::Principal;
+use caxton_runtime::{host::ProgramHost, remote::RemoteHost};
 use futures_util::future::BoxFuture;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
-use super::{
-    Presence, RECONNECT_GRACE, State,
-    convert::{Invalid, incoming, new_message},
-};
-use crate::{Devices, locked};
-
-/// Messages in one `done`.
-const SENT_MAX: usize = 256;
-const REASON_CHARS_MAX: usize = 512;
-
-pub(super) enum Outcome {
-    Ended(Result<Reaction, ProgramFailure>),
-    /// The client has not handled the message.
-    Returned,
-}
-
-impl Outcome {
-    pub(super) fn failed(reason: &str, retry: bool) -> Self {
-        let reason: String = reason
-            .chars()
-            .filter(|letter| !letter.is_control())
-            .take(REASON_CHARS_MAX)
-            .collect();
-        let failure = ProgramFailure::lasting(
-            "agent-error",
-            format!("the remote agent has failed: {reason}"),
-        );
-        Self::Ended(Err(ProgramFailure {
-            own: (!retry).then_some(false),
-            lasting: !retry,
-            ..failure
-        }))
-    }
-}
-
-/// The message that a client handles.
-pub(super) struct Delivery {
-    envelope: Arc<Envelope>,
-    client: ClientId,
-    deadline: Instant,
-    /// Whether its connection was lost. The next one can still end it.
-    is_interrupted: bool,
-    /// The session and the deadline with which it began.
-    begun: (Option<caxton_capabilities::SessionId>, Instant),
-    outcome: Option<Outcome>,
-}
-
-impl Delivery {
-    /// A device that continues its session still has the message. A durable one is delivered again instead.
-    pub(super) fn resume(&mut self, session: caxton_capabilities::SessionId) {
-        if self.begun.0 == Some(session)
-            && self.client == 0
-            && self.envelope.delivery == envelope::Delivery::AtMostOnce
-        {
-            (self.is_interrupted, self.deadline) = (false, self.begun.1);
-        }
-    }
-
-    pub(super) fn interrupt(&mut self) {
-        self.is_interrupted = true;
-        self.deadline = self.deadline.min(Instant::now() + RECONNECT_GRACE);
-    }
-
-    /// A WebSocket has closed.
-    pub(super) fn leave(&mut self, client: ClientId) {
-        if self.client == client && self.outcome.is_none() {
-            self.outcome = Some(Outcome::failed("its WebSocket was closed", true));
-        }
-    }
-}
-
-/// What a delivery does next.
-enum Next {
-    End(Result<Reaction, ProgramFailure>),
-    Wait(Instant),
-}
-
-fn offline() -> ProgramFailure {
-    ProgramFailure::lasting(ProgramFailure::OFFLINE, String::new())
-}
-
-impl Devices {
-    /// Ends the delivery of the message `id`. Any other id is that of a message which was given up, or has ended already.
-    pub(super) fn end_delivery(
-        &self,
-        presence: &Presence,
-        id: MessageId,
-        outcome: impl FnOnce(&Envelope) -> Result<Outcome, Invalid>,
-    ) -> Option<Event> {
-        {
-            let state = locked(&presence.state);
-            if state.timed_out == Some(id)
-                && state
-                    .delivery
-                    .as_ref()
-                    .is_none_or(|again| again.envelope.id != id)
-            {
-                let reason = format!(
-                    "message {id} was ended too late (remote.handling_timeout), and has failed"
-                );
-                return Some(Event::error(None, "out-of-time", reason));
-            }
-        }
-        let is_open =
-            |delivery: &Delivery| delivery.envelope.id == id && delivery.outcome.is_none();
-        let handled = Arc::clone(
-            &locked(&presence.state)
-                .delivery
-                .as_ref()
-                .filter(|delivery| is_open(delivery))?
-                .envelope,
-        );
-        let (outcome, answer) = match outcome(&handled) {
-            Ok(outcome) => (outcome, None),
-            Err(Invalid(kind, reason)) => {
-                let reason = format!("`done` for message {id} was refused: {reason}");
-                (
-                    Outcome::Ended(Err(ProgramFailure::lasting("agent-error", reason.clone()))),
-                    Some(Event::error(None, &kind, reason)),
-                )
-            }
-        };
-        presence.change(|state| {
-            state
-                .delivery
-                .as_mut()
-                .filter(|delivery| is_open(delivery))
-                .map(|delivery| delivery.outcome = Some(outcome))
-        });
-        answer
-    }
-
-    /// The reaction of a `done`.
-    pub(super) fn reaction(
-        &self,
-        presence: &Presence,
-        handled: &Envelope,
-        send: Vec<Outgoing>,
-    ) -> Result<Outcome, Invalid> {
-        if send.len() > SENT_MAX {
-            return Err(Invalid::new(
-                "invalid",
-                format!("it may send at most {SENT_MAX} messages"),
-            ));
-        }
-        let convert = |message| {
-            new_message(
-                message,
-                &presence.port.address,
-                Some(handled),
-                Performative::Inform,
-                self.now_ms(),
-            )
-        };
-        let sent = send
-            .into_iter()
-            .map(convert)
-            .collect::<Result<Vec<_>, _>>()?;
-        let bytes_max = self.parts.messages.limits().message_bytes_max;
-        if sent.iter().any(|message| message.content.len() > bytes_max) {
-            return Err(Invalid::new(
-                "too-large",
-                format!("a message has more than {bytes_max} bytes (messages.bytes_max)"),
-            ));
-        }
-        // The commit of a reaction makes no dead letter of a message that is refused; a program learns of that when it sends.
-        for message in sent
-            .iter()
-            .filter(|message| message.receiver != Principal::Node)
-        {
-            let is_reply = message.receiver == handled.sender;
-            let route_request = RouteRequest {
-                sender: &message.sender,
-                receiver: &message.receiver,
-                delivery: message.delivery.unwrap_or(handled.delivery),
-                performative: message.performative,
-                bytes: message.content.len(),
-                conversation: message.conversation.or(Some(handled.conversation)),
-                token: None,
-                is_signed: false,
-                answers_call: is_reply && !handled.callers.is_empty(),
-            };
-            match self.parts.messages.may_send(&route_request) {
-                Ok(()) => {}
-                Err(refusal)
-                    if self
-                        .parts
-                        .messages
-                        .is_caused_by_node(&route_request, &refusal) =>
-                {
-                    return Ok(Outcome::Ended(Err(ProgramFailure::unavailable(
-                        refusal.to_string(),
-                    ))));
-                }
-                // A sender that has stopped or left is no failure of this agent.
-                Err(refusal) if is_reply && refusal.kind() != "denied" => {}
-                Err(refusal) => return Err(refusal.into()),
-            }
-        }
-        Ok(Outcome::Ended(Ok(Reaction {
-            sent,
-            ..Reaction::default()
-        })))
-    }
-
-    fn advance(&self, state: &mut State, envelope: &Arc<Envelope>) -> Next {
-        let (now, is_durable) = (
-            Instant::now(),
-            envelope.delivery == envelope::Delivery::AtLeastOnce,
-        );
-        if let Some(mut delivery) = state.delivery.take() {
-            match delivery.outcome.take() {
-                Some(Outcome::Ended(result)) => return Next::End(result),
-                Some(Outcome::Returned) => {}
-                None if delivery.is_interrupted && is_durable => {}
-                None if delivery.is_interrupted
-                    && (now >= delivery.deadline || state.session.is_none()) =>
-                {
-                    let reason = "the device was disconnected while it had the message: send such messages at-least-once";
-                    return Next::End(Err(ProgramFailure::lasting(
-                        "interrupted",
-                        reason.to_owned(),
-                    )));
-                }
-                None if now >= delivery.deadline => {
-                    state.timed_out = Some(envelope.id);
-                    let reason = format!(
-                        "the remote agent has not ended the message within {:?} (remote.handling_timeout)",
-                        self.parts.settings.handling_timeout
-                    );
-                    return Next::End(Err(ProgramFailure {
-                        lasting: false,
-                        ..ProgramFailure::lasting("out-of-time", reason)
-                    }));
-                }
-                None => return Next::Wait(state.delivery.insert(delivery).deadline),
-            }
-        }
-        let Some((link, client)) = state.listener() else {
-            state.is_actor_online = false;
-            return state
-                .grace
-                .filter(|until| now < *until)
-                .map_or_else(|| Next::End(Err(offline())), Next::Wait);
-        };
-        self.tell_client(
-            &link.node,
-            link.connection,
-            client,
-            &Event::Message {
-                message: incoming(envelope),
-            },
-        );
-        let deadline = now + self.parts.settings.handling_timeout;
-        state.cause = Some(Arc::new(Envelope {
-            content: Arc::default(),
-            ..Envelope::clone(envelope)
-        }));
-        state.delivery = Some(Delivery {
-            envelope: Arc::clone(envelope),
-            client,
-            deadline,
-            is_interrupted: false,
-            begun: (
-                state.session.as_ref().map(|open| open.record.session),
-                deadline,
-            ),
-            outcome: None,
-        });
-        Next::Wait(deadline)
-    }
-
-    async fn deliver(
-        &self,
-        agent: &Address,
-        envelope: &Arc<Envelope>,
-    ) -> Result<Reaction, ProgramFailure> {
-        let presence = self.homes.get(agent).ok_or_else(offline)?;
-        // That of a reaction which the actor has given up.
-        locked(&presence.state).delivery = None;
-        loop {
-            let changed = presence.changed.notified();
-            let next = self.advance(&mut locked(&presence.state), envelope);
-            match next {
-                Next::End(result) => return result,
-                Next::Wait(until) => drop(timeout_at(until, changed).await),
-            }
-        }
-    }
-}
+use super::{calls::Calls, delivery::offline};
+use crate::Devices;
 
 struct RemoteInstance {
     devices: Option<Arc<Devices>>,
-    agent: Address,
+    node: Arc<ProgramHost>,
+    order: StartOrder,
+}
+
+impl RemoteInstance {
+    async fn react(&self, envelope: Arc<Envelope>) -> (Result<Reaction, ProgramFailure>, Spending) {
+        let without_calls = |result| (result, Spending::default());
+        // The trial of a new version does not need the device.
+        if envelope.sender == Principal::Node && &*envelope.content_type == HEALTH_CONTENT_TYPE {
+            return without_calls(Ok(Reaction::default()));
+        }
+        let Some(devices) = &self.devices else {
+            return without_calls(Err(offline()));
+        };
+        let (calls, _ends) =
+            match RemoteHost::new(&self.node, &self.order, Arc::clone(&envelope)).await {
+                Ok(host) => Calls::new(host),
+                Err(fault) => return without_calls(Err(fault)),
+            };
+        let delivered = devices.deliver(&self.order.address, &envelope, &calls);
+        let result = calls.unless_fault(delivered).await;
+        calls.abandon();
+        // SECURITY: the next attempt must find the results of the open calls. Otherwise a device could repeat an approved call by
+        // dropping its connection.
+        if self.order.run.is_some() && result.as_ref().is_err_and(|fault| !fault.lasting) {
+            let ended = calls.unless_fault(calls.until_ended()).await;
+            return calls.host.end(ended.and(result)).await;
+        }
+        calls.host.end(result).await
+    }
 }
 
 impl Instance for RemoteInstance {
     fn deliver(self: Box<Self>, envelope: Arc<Envelope>) -> BoxFuture<'static, Progress> {
         let rest = async move {
             let begun = Instant::now();
-            let result = match &self.devices {
-                // The trial of a new version does not need the device.
-                _ if envelope.sender == Principal::Node
-                    && &*envelope.content_type == HEALTH_CONTENT_TYPE =>
-                {
-                    Ok(Reaction::default())
-                }
-                Some(devices) => devices.deliver(&self.agent, &envelope).await,
-                None => Err(offline()),
-            };
+            let (result, spent) = self.react(envelope).await;
             Progress::Done(Delivered {
                 instance: Some(self),
                 result,
                 usage: Usage {
                     wall: begun.elapsed(),
-                    cpu: Duration::ZERO,
+                    spent,
                     ..Usage::default()
                 },
             })
@@ -344,17 +70,21 @@ impl Instance for RemoteInstance {
         // As an external call: a stop does not wait long for it, and a message that is not durable is not repeated.
         Box::pin(std::future::ready(Progress::CallsOut(Rest(Box::pin(rest)))))
     }
+
+    fn run(&self) -> Option<&Arc<Run>> {
+        self.order.run.as_ref()
+    }
 }
 
 /// Runs remote agents on their devices, and all others as `programs` does.
 #[derive(Debug)]
-pub struct WithDevices<P> {
-    pub programs: P,
+pub struct WithDevices {
+    pub programs: Arc<ProgramHost>,
     /// `None` on a node outside any cluster.
     pub devices: Option<Arc<Devices>>,
 }
 
-impl<P: Programs> Programs for WithDevices<P> {
+impl Programs for WithDevices {
     fn start(
         &self,
         order: StartOrder,
@@ -373,7 +103,8 @@ impl<P: Programs> Programs for WithDevices<P> {
         }
         let instance: Box<dyn Instance> = Box::new(RemoteInstance {
             devices: self.devices.clone(),
-            agent: order.address,
+            node: Arc::clone(&self.programs),
+            order,
         });
         Box::pin(std::future::ready(Ok(instance)))
     }
@@ -391,10 +122,6 @@ impl<P: Programs> Programs for WithDevices<P> {
     }
 
     fn journal_limit(&self, version: &Version) -> usize {
-        if version.is_remote() {
-            0
-        } else {
-            self.programs.journal_limit(version)
-        }
+        self.programs.journal_limit(version)
     }
 }

@@ -12,18 +12,14 @@ use std::{
 use bytes::Bytes;
 use caxton_actors::{envelope::Envelope, new_message::NewMessage};
 use caxton_capabilities::{Name, Performative};
-use caxton_remote::{
-    gateway::ClientId,
-    lease::ConnectionId,
-    protocol::{CALL_TIMEOUT_MS, Event, OPEN_REQUESTS_MAX, Outgoing, Request},
-};
+use caxton_remote::protocol::{CALL_TIMEOUT_MS, Event, OPEN_REQUESTS_MAX, Outgoing, Request};
 use tokio::{sync::Semaphore, time::timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Presence,
+    Client, Presence,
     convert::{Invalid, incoming, keyed_id, new_message},
-    instance::Outcome,
+    delivery::Outcome,
 };
 use crate::{
     Devices, locked,
@@ -67,14 +63,6 @@ impl Drop for Work {
         self.queued_bytes
             .fetch_sub(self.payload.len(), Ordering::Relaxed);
     }
-}
-
-/// The client that has sent a line.
-#[derive(Clone)]
-struct Client {
-    node: Name,
-    connection: ConnectionId,
-    id: ClientId,
 }
 
 impl Devices {
@@ -217,11 +205,41 @@ impl Devices {
                     .messages
                     .find(&presence.port.address.tenant, &service),
             }),
-            Request::Status { r#ref } => Some(Event::error(
+            Request::Status { r#ref } | Request::Endpoint { r#ref } => Some(Event::error(
                 Some(r#ref),
                 "invalid",
-                "only `caxton agent connect` answers `status`",
+                "only `caxton agent connect` answers `status` and `endpoint`",
             )),
+            Request::Post {
+                r#ref,
+                attempt,
+                path,
+                headers,
+                content,
+            } => self
+                .post(
+                    presence,
+                    (client, r#ref),
+                    attempt,
+                    (&path, &headers, content),
+                )
+                .err()
+                .map(failed(r#ref)),
+            Request::Part {
+                r#ref,
+                attempt,
+                content_type,
+                content,
+            } => Some(
+                self.send_part(presence, client, attempt, content_type, content)
+                    .await
+                    .map_or_else(failed(r#ref), |()| Event::End { r#ref }),
+            ),
+            Request::Resume { r#ref } => {
+                let state = locked(&presence.state);
+                state.delivery.as_ref()?.calls.resume(client.id, r#ref);
+                None
+            }
             Request::Listen => listen(true),
             Request::Pause => listen(false),
             Request::Return { id } => {

@@ -164,12 +164,13 @@ where
     texts.iter().map(|text| name(noun, text)).collect()
 }
 
-/// SECURITY: secrets, models, tools and URLs are for programs in the sandbox, not for devices.
+/// SECURITY: secrets and URLs are for programs in the sandbox, not for devices.
 fn refuse_other_rights(texts: &[String]) -> Answer<()> {
     for text in texts {
-        if name::<Grant>("right", text)?.action != Action::Send {
+        let action = name::<Grant>("right", text)?.action;
+        if !matches!(action, Action::Send | Action::Model | Action::Tool) {
             return Err(Failure::invalid(format!(
-                "right `{}`: a remote agent can only have rights to `send`",
+                "right `{}`: a remote agent can only have rights to `send`, `model` and `tool`",
                 shown(text)
             )));
         }
@@ -305,10 +306,12 @@ mod tests {
     }
 
     #[test]
-    fn only_rights_to_send_are_accepted() {
+    fn rights_to_secrets_and_urls_are_refused() {
         let is_accepted =
             |right: &str| refuse_other_rights(&["send acme/*".into(), right.into()]).is_ok();
         assert!(is_accepted("send shop/desk"));
+        assert!(is_accepted("model acme#default") && is_accepted("tool acme#shop/*"));
+        assert!(!is_accepted("http https://example.com/*"));
         assert!(!is_accepted("secret acme/github"));
         assert!(!is_accepted("send"));
     }

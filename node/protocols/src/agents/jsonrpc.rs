@@ -13,25 +13,25 @@ const INVALID_REQUEST: i32 = -32600;
 const INTERNAL_ERROR: i32 = -32603;
 
 #[derive(Debug)]
-pub(super) struct Call {
+pub(crate) struct Call {
     /// `null` for a notification.
-    pub(super) id: Value,
-    pub(super) method: String,
-    pub(super) params: Value,
+    pub(crate) id: Value,
+    pub(crate) method: String,
+    pub(crate) params: Value,
 }
 
 #[derive(Debug)]
-pub(super) struct Error {
+pub(crate) struct Error {
     code: i32,
     message: String,
-    pub(super) data: Option<Value>,
+    pub(crate) data: Option<Value>,
     /// That of HTTP.
-    status: u16,
+    pub(crate) status: u16,
     refusal: Option<Box<Refusal>>,
 }
 
 impl Error {
-    pub(super) fn new(code: i32, message: impl Into<String>) -> Self {
+    pub(crate) fn new(code: i32, message: impl Into<String>) -> Self {
         Self {
             code,
             message: message.into(),
@@ -41,22 +41,26 @@ impl Error {
         }
     }
 
-    pub(super) fn invalid(message: impl Into<String>) -> Self {
+    pub(crate) fn invalid(message: impl Into<String>) -> Self {
         Self::new(INVALID_PARAMS, message)
     }
 
-    pub(super) fn unknown_method(method: &str) -> Self {
+    pub(crate) fn internal(message: String) -> Self {
+        Self::new(INTERNAL_ERROR, message)
+    }
+
+    pub(crate) fn unknown_method(method: &str) -> Self {
         Self::new(
             METHOD_NOT_FOUND,
             format!("unknown method `{}`", shown(method)),
         )
     }
 
-    pub(super) fn with_status(self, status: u16) -> Self {
+    pub(crate) fn with_status(self, status: u16) -> Self {
         Self { status, ..self }
     }
 
-    pub(super) fn document(&self, id: &Value) -> Value {
+    pub(crate) fn document(&self, id: &Value) -> Value {
         let data = self.data.as_ref().map(|data| json!({ "data": data }));
         let error = with(
             json!({ "code": self.code, "message": self.message }),
@@ -65,7 +69,7 @@ impl Error {
         json!({ "jsonrpc": "2.0", "id": id, "error": error })
     }
 
-    pub(super) fn respond(&self, id: &Value) -> Response {
+    pub(crate) fn respond(&self, id: &Value) -> Response {
         match &self.refusal {
             Some(refusal) => refusal.respond(&self.document(id)),
             None => response::json(self.status, &self.document(id)),
@@ -91,7 +95,7 @@ impl From<Refusal> for Error {
 }
 
 impl Call {
-    pub(super) fn parse(body: &[u8]) -> Result<Self, Error> {
+    pub(crate) fn parse(body: &[u8]) -> Result<Self, Error> {
         let document = serde_json::from_slice(body);
         let mut document: Value = document.map_err(|error| {
             Error::new(PARSE_ERROR, format!("invalid JSON: {error}")).with_status(400)
@@ -113,6 +117,6 @@ impl Call {
     }
 }
 
-pub(super) fn result(id: &Value, result: &Value) -> Value {
+pub(crate) fn result(id: &Value, result: &Value) -> Value {
     json!({ "jsonrpc": "2.0", "id": id, "result": result })
 }

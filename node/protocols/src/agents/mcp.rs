@@ -1,7 +1,4 @@
 //! The Model Context Protocol over Streamable HTTP: each agent with a description is a tool.
-//!
-//! There are no sessions, so any node serves any request. That takes a few methods, which are written out here: the server of
-//! `rmcp` would add more than a megabyte to the binary.
 
 use axum::response::{IntoResponse as _, Response};
 use caxton_api::{
@@ -18,13 +15,11 @@ use super::{
     jsonrpc::{self, Call, Error},
     response::{self, Refusal},
 };
-use crate::json::{field, items, shown, text, with};
+use crate::{
+    json::{field, items, shown, text, with},
+    mcp::{Method, Revision, failed},
+};
 
-/// The revision in which each request names its version, and those that begin with `initialize`.
-const STATELESS: &str = "2026-07-28";
-const WITH_HANDSHAKE: [&str; 3] = ["2025-11-25", "2025-06-18", "2025-03-26"];
-const HEADER_MISMATCH: i32 = -32020;
-const UNSUPPORTED_VERSION: i32 = -32022;
 /// The argument that names an entity.
 const ENTITY: &str = "entity";
 
@@ -41,107 +36,13 @@ pub(super) async fn call(request: Request) -> Response {
 }
 
 async fn result(request: &Request, call: &Call) -> Result<Value, Error> {
-    let is_stateless = is_stateless(request, call).map_err(|error| error.with_status(400))?;
-    let server = json!({ "name": "caxton", "version": env!("CARGO_PKG_VERSION") });
-    let capabilities = json!({ "tools": {} });
-    let result = match (&*call.method, is_stateless) {
-        ("initialize", false) => {
-            let wanted = text(&call.params, "/protocolVersion");
-            let version = WITH_HANDSHAKE
-                .into_iter()
-                .find(|known| *known == wanted)
-                .unwrap_or(WITH_HANDSHAKE[0]);
-            json!({ "protocolVersion": version, "capabilities": capabilities, "serverInfo": server })
-        }
-        ("ping", false) => json!({}),
-        ("server/discover", true) => {
-            json!({ "supportedVersions": [STATELESS], "capabilities": capabilities })
-        }
-        ("tools/list", _) => {
-            list_tools(
-                request,
-                field(&call.params, "/cursor").and_then(Value::as_str),
-            )
-            .await?
-        }
-        ("tools/call", _) => call_tool(request, &call.params).await?,
-        (method, _) => {
-            return Err(Error::unknown_method(method).with_status(if is_stateless {
-                404
-            } else {
-                200
-            }));
-        }
+    let (revision, method) = Revision::of(&request.headers, call)?;
+    let result = match method {
+        Method::Answered(result) => result,
+        Method::ListTools => list_tools(request).await?,
+        Method::CallTool => call_tool(request, &call.params).await?,
     };
-    if !is_stateless {
-        return Ok(result);
-    }
-    let result = with(
-        result,
-        json!({ "resultType": "complete", "_meta": { "io.modelcontextprotocol/serverInfo": server } }),
-    );
-    // The list depends on the credential, and changes with each deployment.
-    let caching =
-        (call.method != "tools/call").then(|| json!({ "cacheScope": "private", "ttlMs": 0 }));
-    Ok(with(result, caching.unwrap_or_default()))
-}
-
-/// Whether the request is of the revision [`STATELESS`].
-///
-/// SECURITY: a proxy may have decided by the headers, so they must agree with the body.
-fn is_stateless(request: &Request, call: &Call) -> Result<bool, Error> {
-    let meta = |name: &str| {
-        field(
-            &call.params,
-            &format!("/_meta/io.modelcontextprotocol~1{name}"),
-        )
-    };
-    let (named, header) = (
-        meta("protocolVersion"),
-        request.header("mcp-protocol-version"),
-    );
-    if named.is_none() && header.is_none_or(|version| WITH_HANDSHAKE.contains(&version)) {
-        return Ok(false);
-    }
-    let unsupported = |version: &str| {
-        let mut error = Error::new(UNSUPPORTED_VERSION, "unsupported protocol version");
-        error.data = Some(json!({ "supported": [STATELESS], "requested": shown(version) }));
-        error
-    };
-    let Some(version) = named
-        .and_then(Value::as_str)
-        .filter(|_| meta("clientCapabilities").is_some())
-    else {
-        let other = header.filter(|version| *version != STATELESS);
-        return Err(other.map_or_else(
-            || {
-                Error::invalid(
-                    "`params._meta` needs the protocol version and the client's capabilities",
-                )
-            },
-            unsupported,
-        ));
-    };
-    let name = (call.method == "tools/call").then(|| ("mcp-name", text(&call.params, "/name")));
-    let mut expected = [
-        ("mcp-protocol-version", version),
-        ("mcp-method", &call.method),
-    ]
-    .into_iter()
-    .chain(name);
-    if let Some((header, _)) =
-        expected.find(|(header, value)| request.header(header) != Some(value))
-    {
-        return Err(Error::new(
-            HEADER_MISMATCH,
-            format!("the header `{header}` does not match the body"),
-        ));
-    }
-    if version == STATELESS {
-        Ok(true)
-    } else {
-        Err(unsupported(version))
-    }
+    Ok(revision.complete(call, result))
 }
 
 /// Models accept no slash in the name of a tool, and the name of an agent has no underscore.
@@ -183,11 +84,7 @@ fn tool_of(card: &Card) -> Option<Description> {
     })
 }
 
-async fn list_tools(request: &Request, cursor: Option<&str>) -> Result<Value, Error> {
-    if cursor.is_some() {
-        return Err(Error::invalid("the list has only one page"));
-    }
-    // Many clients read only the first page.
+async fn list_tools(request: &Request) -> Result<Value, Error> {
     let listed = |card: Card| {
         tool_of(&card).map(|tool| json!({ "name": tool.name, "description": tool.description, "inputSchema": tool.input_schema }))
     };
@@ -212,7 +109,6 @@ async fn call_tool(request: &Request, params: &Value) -> Result<Value, Error> {
         .unwrap_or_else(|| json!({}));
     let checked =
         tokio::task::spawn_blocking(move || tool.validate(&arguments).map(|()| arguments)).await;
-    // A model can correct what it is told in a result.
     let arguments =
         match checked.map_err(|_stopped| Refusal::new(codes::NOT_READY, "the node is stopping"))? {
             Ok(arguments) => arguments,
@@ -257,10 +153,6 @@ fn message_of(card: &Card, mut arguments: Value) -> SendMessage {
         content_type: Some(content_type.to_owned()),
         ..SendMessage::default()
     }
-}
-
-fn failed(reason: &str) -> Value {
-    json!({ "content": [{ "type": "text", "text": reason }], "isError": true })
 }
 
 fn content_of(reply: &Message) -> Value {

@@ -12,7 +12,7 @@
 mod a2a;
 mod client;
 mod events;
-mod jsonrpc;
+pub(crate) mod jsonrpc;
 mod mcp;
 mod openai;
 mod response;

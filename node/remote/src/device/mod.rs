@@ -8,9 +8,11 @@
 //! | `service` | keeps a link: reconnects, renews, and serves local programs |
 //! | `switchboard` | shares the link between programs, and hides reconnects from them (pure) |
 //! | `programs` | their socket and standard streams |
+//! | `endpoint` | their HTTP endpoint for models and tools |
 //! | `posture` | what the device reports about itself |
 
 mod dial;
+mod endpoint;
 mod enrolment;
 mod error;
 mod folder;

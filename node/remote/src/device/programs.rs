@@ -18,6 +18,7 @@ use tokio::{
 };
 
 use super::{DeviceError, switchboard::ProgramId};
+use crate::protocol::Request;
 
 /// Programs at the same time; further ones wait.
 const PROGRAMS_MAX: usize = 256;
@@ -59,6 +60,8 @@ impl Outlet {
 pub(super) enum Input {
     Joined(ProgramId, Outlet),
     Line(ProgramId, Vec<u8>),
+    /// A request to the local endpoint, with the key of the second program.
+    Post(ProgramId, ProgramId, Box<Request>),
     /// The program sends nothing more, and may still read.
     Ended(ProgramId),
 }

@@ -2,6 +2,9 @@
 //!
 //! After a reset the gateway delivers a message again. A program that still has it does not receive it twice, and a `done` that was
 //! lost is repeated.
+//! The exception is a program that has made calls for it: see `calls`.
+
+mod calls;
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -11,7 +14,9 @@ use std::{
 use bytes::Bytes;
 use caxton_capabilities::{MessageId, hex::hex};
 
-use crate::protocol::{CALL_TIMEOUT_MS, Event, OPEN_REQUESTS_MAX, Request, line, random};
+use crate::protocol::{
+    Attempt, CALL_TIMEOUT_MS, Event, Incoming, OPEN_REQUESTS_MAX, Request, line, random,
+};
 
 pub(super) type ProgramId = u64;
 
@@ -42,12 +47,50 @@ struct Open {
     since: Duration,
     /// For an `ask`, when its timeout has passed.
     deadline: Option<Duration>,
+    /// For a call, the attempt that makes it.
+    attempt: Option<Attempt>,
+}
+
+impl Open {
+    fn new(program: ProgramId, r#ref: u64, request: &Request, now: Duration) -> Self {
+        Self {
+            program,
+            r#ref,
+            line: line(request),
+            is_repeatable: false,
+            is_repeated: false,
+            since: now,
+            deadline: None,
+            attempt: None,
+        }
+    }
+}
+
+/// A message that a program has.
+#[derive(Debug)]
+struct Handler {
+    program: ProgramId,
+    /// That of its delivery.
+    number: u64,
+    is_durable: bool,
+    has_called: bool,
 }
 
 #[derive(Debug)]
 enum Handling {
-    By(ProgramId),
+    By(Handler),
+    /// The program still has it, but its end has no effect. With the reason.
+    Withdrawn(ProgramId, String),
     Done(Bytes),
+}
+
+impl Handling {
+    const fn program(&self) -> Option<ProgramId> {
+        match self {
+            Self::By(Handler { program, .. }) | Self::Withdrawn(program, _) => Some(*program),
+            Self::Done(_) => None,
+        }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -114,29 +157,32 @@ impl Switchboard {
             Request::Send { r#ref, .. }
             | Request::Ask { r#ref, .. }
             | Request::Find { r#ref, .. }
-            | Request::Status { r#ref } => {
-                self.last_ref += 1;
-                let r#ref = std::mem::replace(r#ref, self.last_ref);
-                self.waiting.insert(
-                    self.last_ref,
-                    Open {
-                        program,
-                        r#ref,
-                        line: line(&request),
-                        is_repeatable,
-                        is_repeated: false,
-                        since: now,
-                        deadline,
-                    },
-                );
-                self.flush();
+            | Request::Status { r#ref }
+            | Request::Endpoint { r#ref } => {
+                let r#ref = std::mem::replace(r#ref, self.last_ref + 1);
+                self.enqueue(Open {
+                    is_repeatable,
+                    deadline,
+                    ..Open::new(program, r#ref, &request, now)
+                });
             }
+            Request::Post { .. } | Request::Part { .. } => {
+                self.call(program, program, request, now)
+            }
+            &mut Request::Resume { r#ref } => self.resume(program, r#ref),
             Request::Listen => self.set_listening(program, true),
             Request::Pause => self.set_listening(program, false),
             &mut (Request::Done { id, .. } | Request::Fail { id, .. } | Request::Return { id }) => {
                 self.end(program, id, &request)
             }
         }
+    }
+
+    /// Adds a request whose line has the `ref` after the last one.
+    fn enqueue(&mut self, open: Open) {
+        self.last_ref += 1;
+        self.waiting.insert(self.last_ref, open);
+        self.flush();
     }
 
     fn set_listening(&mut self, program: ProgramId, is_listening: bool) {
@@ -153,10 +199,11 @@ impl Switchboard {
     }
 
     fn end(&mut self, program: ProgramId, id: MessageId, request: &Request) {
-        let own = self.handled.iter().position(|(known, handling)| {
-            *known == id && matches!(handling, Handling::By(by) if *by == program)
-        });
-        if own.and_then(|at| self.handled.remove(at)).is_none() {
+        let own = self
+            .handled
+            .iter()
+            .position(|(known, handling)| *known == id && handling.program() == Some(program));
+        let Some((_, handling)) = own.and_then(|at| self.handled.remove(at)) else {
             return self.tell(
                 program,
                 &Event::error(
@@ -165,11 +212,14 @@ impl Switchboard {
                     format!("message {id} is not one that this client handles"),
                 ),
             );
-        }
-        self.last_ender = Some(program);
+        };
         if std::mem::take(&mut self.is_held_back) && self.is_listening() {
             self.send(line(&Request::Listen));
         }
+        if matches!(handling, Handling::Withdrawn(..)) {
+            return;
+        }
+        self.last_ender = Some(program);
         let ending = line(request);
         if self.line_bytes_max.is_some_and(|most| ending.len() > most) {
             let reason = "the messages in `done` are too large";
@@ -224,50 +274,67 @@ impl Switchboard {
         match serde_json::from_slice(&received).unwrap_or(Event::Unknown) {
             Event::Unknown => {}
             Event::Reset => self.reset(self.line_bytes_max, now),
-            Event::Message { message } => self.deliver(message.id, received),
+            Event::Message { message, number } => self.deliver(&message, number, received),
+            Event::Withdrawn { attempt, reason } => self.withdraw(attempt, &reason),
             // It refuses the last `done`, which must not be repeated.
             Event::Error { r#ref: None, .. } => {
                 self.handled
-                    .retain(|(_, handling)| matches!(handling, Handling::By(_)));
+                    .retain(|(_, handling)| handling.program().is_some());
                 self.effects.extend(
                     self.last_ender
                         .map(|program| Effect::ToProgram(program, received)),
                 );
             }
             mut answer => {
+                let is_last = !matches!(answer, Event::Head { .. } | Event::Data { .. });
                 let Some((r#ref, open)) = answer
                     .ref_mut()
-                    .and_then(|r#ref| self.open.remove(r#ref).map(|open| (r#ref, open)))
+                    .and_then(|r#ref| self.open.get(r#ref).map(|open| (r#ref, open)))
                 else {
                     return;
                 };
-                *r#ref = open.r#ref;
-                self.tell(open.program, &answer);
+                let (number, program) = (std::mem::replace(r#ref, open.r#ref), open.program);
+                if is_last {
+                    self.open.remove(&number);
+                }
+                self.tell(program, &answer);
                 self.flush();
             }
         }
     }
 
-    fn deliver(&mut self, id: MessageId, received: Bytes) {
+    fn deliver(&mut self, message: &Incoming, number: u64, received: Bytes) {
+        let id = message.id;
+        self.withdraw_called(|known, _| known == id, "the message is delivered again");
         let is_free = |program: &&ProgramId| {
             !self
                 .handled
                 .iter()
-                .any(|(_, handling)| matches!(handling, Handling::By(by) if by == *program))
+                .any(|(_, handling)| handling.program() == Some(**program))
         };
-        match (
-            self.handled.iter().find(|(known, _)| *known == id),
-            self.listeners.iter().rfind(is_free),
-        ) {
-            (Some((_, Handling::By(_))), _) => {}
-            (Some((_, Handling::Done(done))), _) => self.send(done.clone()),
-            (None, None) => {
+        let listener = self.listeners.iter().rfind(is_free).copied();
+        let mut all = self.handled.iter_mut();
+        let known = all
+            .find(|(known, handling)| *known == id && !matches!(handling, Handling::Withdrawn(..)));
+        match (known, listener) {
+            (Some((_, Handling::By(handler))), _) => handler.number = number,
+            (Some((_, Handling::Done(done))), _) => {
+                let done = done.clone();
+                self.send(done);
+            }
+            (_, None) => {
                 self.is_held_back = true;
                 self.send(line(&Request::Return { id }));
             }
-            (None, Some(&program)) => {
+            (_, Some(program)) => {
+                let handler = Handler {
+                    program,
+                    number,
+                    is_durable: message.delivery == "at-least-once",
+                    has_called: false,
+                };
                 self.handled.truncate(REMEMBERED_MAX - 1);
-                self.handled.push_front((id, Handling::By(program)));
+                self.handled.push_front((id, Handling::By(handler)));
                 self.effects.push(Effect::ToProgram(program, received));
             }
         }
@@ -276,6 +343,7 @@ impl Switchboard {
     /// The link was lost or replaced: `line_bytes_max` is that of the new one.
     pub(super) fn reset(&mut self, line_bytes_max: Option<usize>, now: Duration) {
         self.line_bytes_max = line_bytes_max;
+        self.withdraw_called(|_, handler| handler.is_durable, calls::DISCONNECTED);
         for (number, open) in std::mem::take(&mut self.open) {
             if open.is_repeatable {
                 self.waiting.insert(
@@ -366,7 +434,7 @@ impl Switchboard {
         let own = self
             .handled
             .iter()
-            .filter(|(_, handling)| matches!(handling, Handling::By(by) if *by == program));
+            .filter(|(_, handling)| handling.program() == Some(program));
         for id in own.map(|(id, _)| *id).collect::<Vec<_>>() {
             // The message may be what has crashed the program, so this attempt counts.
             let failed = Request::Fail {

@@ -1,5 +1,7 @@
 //! The lines with which an agent sends and receives messages: the same on QUIC, the local socket and the WebSocket.
 
+use std::collections::BTreeMap;
+
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use caxton_capabilities::{Address, ConversationId, MessageId, Performative, Principal, TraceId};
 use serde::{Deserialize, Serialize, de::value::MapDeserializer};
@@ -9,6 +11,8 @@ use serde_json::Value;
 pub const OPEN_REQUESTS_MAX: usize = 64;
 /// The default timeout of an `ask`.
 pub const CALL_TIMEOUT_MS: u64 = 30_000;
+/// The kind of error for a call whose attempt has ended.
+pub const WITHDRAWN: &str = "withdrawn";
 
 /// The content of a message, as text or in base64.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -103,6 +107,13 @@ pub struct Incoming {
     pub delivery: String,
 }
 
+/// One delivery of a message. Calls name it, so that those of a withdrawn one do not count for the next.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Attempt {
+    pub id: MessageId,
+    pub number: u64,
+}
+
 /// A line from an agent.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "kebab-case")]
@@ -128,6 +139,34 @@ pub enum Request {
     },
     Status {
         #[serde(default)]
+        r#ref: u64,
+    },
+    Endpoint {
+        #[serde(default)]
+        r#ref: u64,
+    },
+    Post {
+        #[serde(default)]
+        r#ref: u64,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        attempt: Option<Attempt>,
+        path: String,
+        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+        headers: BTreeMap<String, String>,
+        #[serde(flatten)]
+        content: Content,
+    },
+    Part {
+        #[serde(default)]
+        r#ref: u64,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        attempt: Option<Attempt>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        content_type: Option<String>,
+        #[serde(flatten)]
+        content: Content,
+    },
+    Resume {
         r#ref: u64,
     },
     Listen,
@@ -213,7 +252,7 @@ fn invalid_field(line: &[u8]) -> Option<String> {
     let is_invalid = |(name, value): &(&String, &Value)| match name.as_str() {
         "ref" | "timeout_ms" => !value.is_u64(),
         "id" => MessageId::deserialize(*value).is_err(),
-        "key" | "service" | "reason" => !value.is_string(),
+        "key" | "service" | "reason" | "path" | "content" | "content_type" => !value.is_string(),
         "retry" => !value.is_boolean(),
         _ => false,
     };
@@ -243,6 +282,28 @@ pub enum Event {
     },
     Message {
         message: Box<Incoming>,
+        #[serde(default)]
+        number: u64,
+    },
+    Head {
+        r#ref: u64,
+        status: u16,
+        content_type: String,
+    },
+    Data {
+        r#ref: u64,
+        #[serde(flatten)]
+        content: Content,
+        /// Whether the response continues only after `resume`.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        paused: bool,
+    },
+    End {
+        r#ref: u64,
+    },
+    Withdrawn {
+        attempt: Attempt,
+        reason: String,
     },
     Error {
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -268,11 +329,14 @@ impl Event {
     /// The `ref` of the request that it answers.
     pub(crate) const fn ref_mut(&mut self) -> Option<&mut u64> {
         match self {
-            Self::Sent { r#ref, .. } | Self::Reply { r#ref, .. } | Self::Found { r#ref, .. } => {
-                Some(r#ref)
-            }
+            Self::Sent { r#ref, .. }
+            | Self::Reply { r#ref, .. }
+            | Self::Found { r#ref, .. }
+            | Self::Head { r#ref, .. }
+            | Self::Data { r#ref, .. }
+            | Self::End { r#ref } => Some(r#ref),
             Self::Error { r#ref, .. } => r#ref.as_mut(),
-            Self::Message { .. } | Self::Reset | Self::Unknown => None,
+            Self::Message { .. } | Self::Withdrawn { .. } | Self::Reset | Self::Unknown => None,
         }
     }
 }

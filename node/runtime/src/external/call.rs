@@ -85,6 +85,8 @@ pub(crate) struct Caller {
     pub(crate) limits: Arc<Limits>,
     pub(crate) effects: Arc<CallEffects>,
     pub(crate) run: Option<Arc<Run>>,
+    /// Whether the program runs on a device.
+    pub(crate) is_remote: bool,
     /// Set when its step of the run has begun.
     pub(crate) task: Option<OpenTask>,
     pub(crate) charge: Arc<Charge>,

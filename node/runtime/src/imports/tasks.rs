@@ -58,6 +58,7 @@ impl AgentHost {
             limits: Arc::clone(&self.limits),
             effects: Arc::clone(&self.noted),
             run: self.run.clone(),
+            is_remote: self.is_remote,
             task: None,
             charge: budget.charge(),
             has_responded: false.into(),

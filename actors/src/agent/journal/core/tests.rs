@@ -289,3 +289,34 @@ fn stored_format_is_stable() {
     ];
     assert_eq!(postcard::to_allocvec(&entries).unwrap(), bytes.concat());
 }
+
+#[test]
+fn unordered_journal_finds_calls_by_their_requests() {
+    let mut run = Attempts::new();
+    let unordered = |run: &mut Attempts| run.core = std::mem::take(&mut run.core).unordered(true);
+    unordered(&mut run);
+    for (target, answer) in [
+        ("a", "error"),
+        ("a", "first"),
+        ("b", "second"),
+        ("d", "unused"),
+    ] {
+        run.call(target, answer);
+    }
+    let (open, _) = run.start("c", "");
+    run.core.require_commit();
+    run.commit();
+    run.crash();
+    unordered(&mut run);
+    // The approval of an open call belongs to its number.
+    assert_eq!(run.start("c", "third"), (open, "third".to_owned()));
+    let results = ["new", "b", "a", "a", "a"].map(|target| run.call(target, "made"));
+    assert_eq!(results, ["made", "second", "error", "first", "made"]);
+    assert_eq!(run.core.check_complete(), Ok(()));
+
+    let (failed, _) = run.start("e", "error");
+    run.fail_and_replay(false);
+    unordered(&mut run);
+    assert_eq!(run.call("b", "made"), "second");
+    assert_eq!(run.start("e", "made"), (failed + 1, "made".to_owned()));
+}

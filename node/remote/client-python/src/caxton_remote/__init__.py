@@ -1,6 +1,7 @@
 """Sends and receives the messages of a remote agent, through the local socket of `caxton agent connect`."""
 
 from .agent import Agent, connect, default_socket
+from .endpoint import Endpoint
 from .errors import Disconnected, Error, NoReply, NotRunning
 from .incoming import Incoming
 from .message import Message, Sent
@@ -8,6 +9,7 @@ from .message import Message, Sent
 __all__ = [
     "Agent",
     "Disconnected",
+    "Endpoint",
     "Error",
     "Incoming",
     "Message",

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
+import inspect
 import logging
 import os
 import threading
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Optional, Union
 
 from .connection import Connection
+from .endpoint import Endpoint
 from .errors import Disconnected, Error
 from .incoming import Incoming, Messages
 from .message import Content, Fields, Message, Sent, encode
@@ -19,6 +22,8 @@ if TYPE_CHECKING:
     from typing_extensions import Unpack
 
 log = logging.getLogger("caxton_remote")
+
+Handler = Callable[[Incoming], Union[Content, None, Awaitable[Optional[Content]]]]
 
 
 def default_socket() -> Path:
@@ -77,6 +82,16 @@ class Agent:
         status = self._connection.request({"type": "status"})
         return {name: value for name, value in status.items() if name not in ("type", "ref")}
 
+    def use_models(self) -> Endpoint:
+        """Points the libraries of OpenAI and Anthropic at the cluster's models, by their environment variables.
+
+        Call it before they create their clients. The result also has the address of the tools.
+        """
+        granted = self._connection.request({"type": "endpoint"})
+        endpoint = Endpoint(granted["url"], granted["key"])
+        os.environ.update(endpoint.variables(os.environ))
+        return endpoint
+
     def messages(self, timeout: float | None = None) -> Iterable[Incoming]:
         """The messages to the agent, one at a time, until `close` or until none arrives for `timeout` seconds.
 
@@ -84,31 +99,50 @@ class Agent:
         """
         return Messages(self._connection, self._receiving, timeout)
 
-    def serve(self, handler: Callable[[Incoming], Content | None]) -> None:
+    def serve(self, handler: Handler) -> None:
         """Calls the handler for each message until `close`, and replies with its result unless that is `None`.
 
+        The handler can be `async`: all messages share one event loop, which runs only while one is handled.
         An exception is logged, and fails the message with retry. The sender learns only its type or kind.
         """
-        while True:
-            try:
-                for message in self.messages():
-                    _handle(message, handler)
-                return
-            except Error as error:
-                if isinstance(error, Disconnected) or error.kind == "receiving":
-                    raise
-                log.error("the end of a message was refused: %s", error)
+        with contextlib.closing(asyncio.new_event_loop()) as loop:
+            while True:
+                try:
+                    for message in self.messages():
+                        _handle(message, handler, loop)
+                    return
+                except Error as error:
+                    if isinstance(error, Disconnected) or error.kind == "receiving":
+                        raise
+                    log.error("the end of a message was refused: %s", error)
 
 
-def _handle(message: Incoming, handler: Callable[[Incoming], Content | None]) -> None:
+def _handle(message: Incoming, handler: Handler, loop: asyncio.AbstractEventLoop) -> None:
     try:
-        content = handler(message)
+        result = handler(message)
+        content = _finish(result, loop) if inspect.isawaitable(result) else result
         if content is not None:
             message.reply(content)
     except Exception as error:
-        log.exception("the handler of message %s has failed", message.id)
+        withdrawal = None
         # If the connection is lost, the loop reports that.
-        if not message.is_ended:
-            with contextlib.suppress(Disconnected):
+        with contextlib.suppress(Disconnected):
+            withdrawal = message.withdrawal()
+            if not message.is_ended:
                 cause = error.kind if isinstance(error, Error) else type(error).__name__
                 message.fail(f"the handler raised {cause}", retry=True)
+        if withdrawal:
+            log.info("message %s was withdrawn: %s", message.id, withdrawal)
+        else:
+            log.exception("the handler of message %s has failed", message.id)
+
+
+def _finish(result: Awaitable[Content | None], loop: asyncio.AbstractEventLoop) -> Content | None:
+    """Runs a handler, and cancels the tasks that it leaves: their calls would count for the next message."""
+    try:
+        return loop.run_until_complete(result)
+    finally:
+        if left := asyncio.all_tasks(loop):
+            for task in left:
+                task.cancel()
+            loop.run_until_complete(asyncio.gather(*left, return_exceptions=True))

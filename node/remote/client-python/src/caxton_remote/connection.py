@@ -32,11 +32,12 @@ class Connection:
         self._writing = threading.RLock()
         self._slots = threading.Semaphore(OPEN_REQUESTS_MAX)
         self._refs = itertools.count(1)
-        # Guards the four fields below.
+        # Guards the five fields below.
         self._changed = threading.Condition()
         self._answers: dict[int, Line | None] = {}
         self._inbox: deque[Line] = deque()
         self._is_listening = False
+        self._withdrawal: str | None = None
         self._end_reason: str | None = None
         self.is_closed = False
         threading.Thread(target=self._read, name="caxton-remote", daemon=True).start()
@@ -59,23 +60,35 @@ class Connection:
                 raise
 
     def request(self, line: Line, timeout: float = 0.0) -> Line:
-        timeout += ANSWER_TIMEOUT_S
         with self._slots:
-            with self._changed:
-                ref = next(self._refs)
-                self._answers[ref] = None
+            return self.answer(self.begin(line), timeout)
+
+    def begin(self, line: Line) -> int:
+        """Sends a request, and returns the `ref` with which `answer` must be called."""
+        with self._changed:
+            ref = next(self._refs)
+            self._answers[ref] = None
+        self.write({**line, "ref": ref})
+        return ref
+
+    def answer(self, ref: int, timeout: float = 0.0) -> Line:
+        timeout += ANSWER_TIMEOUT_S
+        with self._changed:
             try:
-                self.write({**line, "ref": ref})
-                with self._changed:
-                    self._changed.wait_for(lambda: self._answers[ref] or self._end_reason, timeout)
+                self._changed.wait_for(lambda: self._answers[ref] or self._end_reason, timeout)
             finally:
-                with self._changed:
-                    answer = self._answers.pop(ref)
+                answer = self._answers.pop(ref)
         if answer:
             return _unless_error(answer)
         if self._end_reason:
             raise self._disconnected()
         raise Error("interrupted", f"`caxton agent connect` has not answered within {timeout:g} s")
+
+    def withdrawal(self) -> str | None:
+        """Why the last message was withdrawn, if it was."""
+        # An HTTP error can overtake the line that explains it, but this answer cannot.
+        self.request({"type": "status"})
+        return self._withdrawal
 
     def ask(self, message: Line, timeout: float) -> Message:
         line = {"type": "ask", "message": message, "timeout_ms": max(1, round(timeout * 1000))}
@@ -134,6 +147,8 @@ class Connection:
                 self._answers[ref] = line
             elif ref is None and line["type"] in ("message", "error"):
                 self._inbox.append(line)
+            if line["type"] in ("message", "withdrawn"):
+                self._withdrawal = line.get("reason")
             self._changed.notify_all()
             is_unwanted = line["type"] == "message" and not self._is_listening
         if is_unwanted:

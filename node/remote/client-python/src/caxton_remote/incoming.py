@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import threading
+from collections import deque
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
@@ -14,18 +15,23 @@ from .message import Content, Fields, Line, Message, encode
 if TYPE_CHECKING:
     from typing_extensions import Unpack
 
+# Parts that are under way, so that a stream does not wait for the cluster after each.
+OPEN_PARTS_MAX = 32
+
 
 class Incoming(Message):
     """A message that is being handled. `reply`, `done` or `fail` ends it, once."""
 
     _connection: Connection
     _outgoing: list[Line]
+    _parts: deque[int]
     is_ended: bool
 
     @classmethod
     def _begin(cls, connection: Connection, line: Line) -> Incoming:
         message = cls.parse(line)
         message._connection, message._outgoing, message.is_ended = connection, [], False
+        message._parts = deque()
         return message
 
     def reply(self, content: Content = "", **fields: Unpack[Fields]) -> None:
@@ -42,6 +48,18 @@ class Incoming(Message):
         self._require_open()
         return self._connection.ask(encode(to, content, {"cause": self.id, **fields}), timeout)
 
+    def send_part(self, content: Content, content_type: str = "text/plain") -> None:
+        """Streams a part of the reply to a client that waits for it. A later part or the end raises its error."""
+        self._require_open()
+        part = encode(None, content, {"content_type": content_type})
+        self._parts.append(self._connection.begin({"type": "part", **part}))
+        if len(self._parts) > OPEN_PARTS_MAX:
+            self._connection.answer(self._parts.popleft())
+
+    def withdrawal(self) -> str | None:
+        """Why the cluster has withdrawn the message, if it has. Its calls then fail, and its end has no effect."""
+        return self._connection.withdrawal()
+
     def done(self) -> None:
         """Ends the message without a reply."""
         self._end({"type": "done", "send": self._outgoing})
@@ -52,6 +70,12 @@ class Incoming(Message):
 
     def _end(self, line: Line) -> None:
         self._require_open()
+        while self._parts:
+            try:
+                self._connection.answer(self._parts.popleft())
+            except Error as error:
+                if line["type"] == "done" and error.kind != "withdrawn":
+                    raise
         self._connection.write({**line, "id": self.id})
         self.is_ended = True
 

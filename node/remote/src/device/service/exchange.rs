@@ -18,11 +18,12 @@ use tokio::{
 use super::Status;
 use crate::{
     device::{
+        endpoint::Endpoint,
         link::Requests,
         programs::{self, Input, Socket},
         switchboard::{Effect, ProgramId, Switchboard},
     },
-    protocol::{Closed, Posture, Request, line, locked},
+    protocol::{Closed, Event, Posture, Request, line, locked},
 };
 
 /// The program on the standard streams.
@@ -168,10 +169,12 @@ impl Exchange {
         }
     }
 
-    fn take(&self, input: Input) {
+    fn take(&self, input: Input, endpoint: &mut Endpoint) {
         self.change(|state, now| match input {
             Input::Joined(program, lines) => drop(state.programs.insert(program, lines)),
+            Input::Post(program, owner, request) => state.board.call(program, owner, *request, now),
             Input::Ended(program) => {
+                endpoint.retain(|other| other != program && state.programs.contains_key(&other));
                 state.board.leave(program);
                 state.ending.push(program);
             }
@@ -186,6 +189,13 @@ impl Exchange {
                         program,
                         line(&StatusLine { r#ref, status }),
                     ));
+                }
+                Ok(Request::Endpoint { r#ref }) => {
+                    let answer = endpoint.grant(program, r#ref).unwrap_or_else(|error| {
+                        let reason = format!("cannot listen on loopback: {error}");
+                        line(&Event::error(Some(r#ref), "failed", reason))
+                    });
+                    state.board.effects.push(Effect::ToProgram(program, answer));
                 }
                 Ok(request) => state.board.request(program, request, now),
                 Err(answer) => {
@@ -204,6 +214,7 @@ impl Exchange {
     /// Serves programs, until the one on the standard streams has ended. Returns whether a request of that one has failed.
     pub(super) async fn run(&self, socket: &Socket, has_stdio: bool) -> bool {
         let (inputs, mut received) = mpsc::channel(16);
+        let mut endpoint = Endpoint::new(inputs.clone());
         let (mut tasks, mut last_program) = (JoinSet::new(), STDIO);
         let stdio = programs::serve(
             STDIO,
@@ -217,7 +228,7 @@ impl Exchange {
             let has_room = locked(&self.state).board.has_room();
             tokio::select! {
                 has_failed = &mut stdio, if has_stdio => return has_failed,
-                Some(input) = received.recv(), if has_room => self.take(input),
+                Some(input) = received.recv(), if has_room => self.take(input, &mut endpoint),
                 () = self.has_room.notified() => {}
                 Some((stream, place)) = socket.accept() => {
                     last_program += 1;

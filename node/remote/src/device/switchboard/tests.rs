@@ -159,3 +159,64 @@ fn program_that_has_a_timed_out_message_receives_no_other() {
         ["0 listen", "1 message", "0 return", "0 listen", "0 done"]
     );
 }
+
+fn part(board: &mut Switchboard, program: ProgramId) {
+    request(board, program, json!({"type": "part", "ref": 7}));
+}
+
+#[test]
+fn end_of_a_message_has_no_effect_after_its_calls_were_interrupted() {
+    let mut board = Switchboard::default();
+    board.reset(Some(1_000), Duration::ZERO);
+    request(&mut board, 1, json!({"type": "listen"}));
+    deliver(&mut board);
+    part(&mut board, 1);
+    assert_eq!(
+        sent(&mut board)[2].1["attempt"],
+        json!({"id": ID, "number": 0})
+    );
+    board.reset(Some(1_000), Duration::ZERO);
+    deliver(&mut board);
+    part(&mut board, 1);
+    assert_eq!(
+        types(&mut board),
+        ["1 withdrawn", "1 error", "0 listen", "0 return", "1 error"]
+    );
+    request(&mut board, 1, json!({"type": "done", "id": ID}));
+    deliver(&mut board);
+    request(&mut board, 1, json!({"type": "done", "id": ID}));
+    assert_eq!(types(&mut board), ["0 listen", "1 message", "0 done"]);
+}
+
+#[test]
+fn withdrawn_message_goes_to_another_program() {
+    let mut board = Switchboard::default();
+    board.reset(Some(1_000), Duration::ZERO);
+    for program in [1, 2] {
+        request(&mut board, program, json!({"type": "listen"}));
+    }
+    deliver(&mut board);
+    sent(&mut board);
+    for (number, expected) in [(5, &[][..]), (0, &["2 withdrawn"])] {
+        let attempt = json!({"id": ID, "number": number});
+        let event = json!({"type": "withdrawn", "attempt": attempt, "reason": "waits"});
+        board.event(line(&event), Duration::ZERO);
+        assert_eq!(types(&mut board), expected);
+    }
+    deliver(&mut board);
+    board.leave(2);
+    assert_eq!(types(&mut board), ["1 message"]);
+}
+
+#[test]
+fn call_without_a_connection_withdraws_its_message() {
+    let mut board = Switchboard::default();
+    board.reset(Some(1_000), Duration::ZERO);
+    request(&mut board, 1, json!({"type": "listen"}));
+    deliver(&mut board);
+    board.reset(None, Duration::ZERO);
+    sent(&mut board);
+    part(&mut board, 1);
+    board.reset(Some(1_000), Duration::ZERO);
+    assert_eq!(types(&mut board), ["1 withdrawn", "1 error", "0 listen"]);
+}
