@@ -3,6 +3,7 @@
 //
 // jco takes one module, so bundle.js joins the agent with the SDK and the imported packages. The tools are searched from the
 // agent's folder.
+// With the variable CAXTON_DEV, which `caxton agent dev` sets, development.js compiles only when the packages have changed.
 
 import { spawnSync } from 'node:child_process';
 import { copyFileSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -11,6 +12,7 @@ import { dirname, join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 
 import { OPTIONAL, SDK, bundle, installed } from './bundle.js';
+import { develop } from './development.js';
 import { placeIn } from './src/logs.js';
 
 /** Writes the world of the program and the contract to a folder. @param {string} folder @param {string[]} imports */
@@ -24,16 +26,23 @@ function writeWorld(folder, imports) {
   copyFileSync(contract, join(folder, 'deps/agent.wit'));
 }
 
-/** Compiles the agent. @param {string} agent @param {string} output @param {string[]} imports @param {string} folder */
-async function compile(agent, output, imports, folder) {
-  const jco = join(installed(dirname(agent), '@bytecodealliance/jco'), 'dist/jco.js');
-  const { code, sources } = await bundle(agent, imports);
+/**
+ * Compiles the agent, and returns the files of its modules.
+ * @param {string} agent
+ * @param {string} output
+ * @param {string[]} imports
+ * @param {string} folder
+ * @param {string} [project] See `bundle`.
+ */
+async function compile(agent, output, imports, folder, project) {
+  const jco = join(installed(project ?? dirname(agent), '@bytecodealliance/jco'), 'dist/jco.js');
+  const { code, sources, files } = await bundle(agent, imports, project);
   writeFileSync(join(folder, 'agent.js'), code);
   writeWorld(join(folder, 'wit'), imports);
   const options = ['--wit', 'wit', '-n', 'program', '--backend', 'qjs', '--backend-qjs-disable-async'];
   const command = [jco, 'componentize', 'agent.js', ...options, '-o', output];
   const done = spawnSync(process.execPath, command, { cwd: folder, encoding: 'utf8' });
-  if (done.status === 0) return;
+  if (done.status === 0) return files;
   /** @type {(all: string, line: string, column: string) => string} */
   const place = (all, line, column) => placeIn(sources, Number(line), Number(column)) ?? all;
   throw new Error(`jco failed:\n${(done.stdout + done.stderr).replace(/\/agent\.js:(\d+):(\d+)/g, place)}`);
@@ -55,7 +64,12 @@ try {
   if (values.help) console.log(USAGE);
   else if (!file || positionals.length > 1 || !values.output) throw new Error(USAGE);
   else if (!existsSync(file)) throw new Error(`\`${file}\` does not exist`);
-  else await compile(resolve(file), resolve(values.output), imports, folder);
+  else if (!process.env.CAXTON_DEV) await compile(resolve(file), resolve(values.output), imports, folder);
+  else {
+    await develop(resolve(file), resolve(values.output), imports, (module, output, project) =>
+      compile(module, output, imports, folder, project),
+    );
+  }
 } catch (/** @type {any} */ error) {
   console.error(`caxton-build: ${error.message}`);
   process.exitCode = 1;

@@ -58,16 +58,21 @@ export function installed(folder, name) {
  * The agent and all that it imports as one module.
  * @param {string} agent
  * @param {string[]} imports The optional interfaces that it imports.
+ * @param {string} [project] For development.js: the folder of the code that the program loads later.
  */
-export async function bundle(agent, imports) {
-  const root = realpathSync(dirname(agent));
-  const alone = await build(root, agent, (path) => (path === 'caxton' ? { path, external: true } : undefined));
+export async function bundle(agent, imports, project) {
+  const root = project ?? realpathSync(dirname(agent));
+  const external = (/** @type {string} */ path) => (path === 'caxton' ? { path, external: true } : undefined);
+  const alone = project ? undefined : await build(root, agent, external);
+  /** @type {(use: RegExp, file: string) => string} */
+  const ifUsed = (use, file) => join(SDK, !alone || use.test(alone.code) ? file : 'src/no-external.js');
   /** @type {Record<string, string>} */
   const own = {
     caxton: join(SDK, 'index.js'),
     'caxton-program': realpathSync(agent),
-    'caxton-web': join(SDK, WEB_GLOBAL.test(alone.code) ? 'src/engine/web.js' : 'src/no-external.js'),
-    'caxton-process': join(SDK, PROCESS_GLOBAL.test(alone.code) ? 'src/engine/process.js' : 'src/no-external.js'),
+    'caxton-web': ifUsed(WEB_GLOBAL, 'src/engine/web.js'),
+    'caxton-process': ifUsed(PROCESS_GLOBAL, 'src/engine/process.js'),
+    'caxton-development': join(SDK, project ? 'src/development/load.js' : 'src/no-external.js'),
   };
   for (const [name, absent] of Object.entries(OPTIONAL)) own[`caxton-${name}`] = join(SDK, absent);
   const joined = await build(root, join(SDK, 'src/component.js'), (path) => {
@@ -82,20 +87,22 @@ export async function bundle(agent, imports) {
     .map((name, at) => `import * as caxtonImport${at} from ${JSON.stringify(name)};`)
     .join('');
   const footer = `await globalThis.caxtonLoading;\nexport const handler = globalThis.caxtonHandler;\n`;
-  return { code: `${code}\n${imported}\nglobalThis.caxtonSources = ${JSON.stringify(sources)};\n${footer}`, sources };
+  const whole = `${code}\n${imported}\nglobalThis.caxtonSources = ${JSON.stringify(sources)};\n${footer}`;
+  return { code: whole, sources, files: joined.files };
 }
 
 /** @param {string} root */
-const esbuildOf = (root) => createRequire(import.meta.url)(installed(root, 'esbuild'));
+export const esbuildOf = (root) => createRequire(import.meta.url)(installed(root, 'esbuild'));
 
 /**
  * Code without `import` and `export`, with its source map. It reads each of the node's `imports` from `caxtonImportN`.
  * @param {string} root
  * @param {string} entry
  * @param {(path: string) => object | undefined} redirect
- * @returns {Promise<{ code: string, imports: string[] }>}
+ * @param {{ plugins?: object[], supported?: object }} [more] Options of esbuild.
+ * @returns {Promise<{ code: string, imports: string[], files: string[] }>}
  */
-async function build(root, entry, redirect) {
+export async function build(root, entry, redirect, more) {
   /** @type {string[]} */
   const imports = [];
   /** @param {Record<'onResolve' | 'onLoad', (filter: object, answer: (found: Import) => unknown) => void>} plugin */
@@ -111,7 +118,7 @@ async function build(root, entry, redirect) {
     }));
   }
   try {
-    const { outputFiles } = await esbuildOf(root).build({
+    const { outputFiles, metafile } = await esbuildOf(root).build({
       entryPoints: [entry],
       absWorkingDir: root,
       outfile: 'bundle.js',
@@ -121,15 +128,17 @@ async function build(root, entry, redirect) {
       platform: 'browser',
       conditions: ['worker', 'module'],
       nodePaths: [dirname(installed(root, 'core-js')), dirname(installed(root, 'web-streams-polyfill'))],
-      supported: { 'dynamic-import': false },
+      supported: more?.supported ?? { 'dynamic-import': false },
       define: { 'process.env.NODE_ENV': '"production"' },
       keepNames: true,
       sourcemap: 'inline',
       sourcesContent: false,
       logLevel: 'silent',
-      plugins: [{ name: 'caxton', setup }],
+      metafile: true,
+      plugins: [...(more?.plugins ?? []), { name: 'caxton', setup }],
     });
-    return { code: outputFiles[0].text, imports };
+    const files = Object.keys(metafile.inputs).map((file) => resolve(root, file));
+    return { code: outputFiles[0].text, imports, files };
   } catch (/** @type {any} */ error) {
     if (!error.errors) throw error;
     throw new Error([...new Set(error.errors.map(explain))].slice(0, 10).join('\n'));
@@ -150,7 +159,7 @@ function explain({ text, location }) {
   if (text.includes('".node" files')) return `${who} has native code, which cannot run in the sandbox. ${WAY_OUT}`;
   if (missing && !missing.startsWith('.'))
     return `${who} imports \`${missing}\`, which is missing: install it with npm`;
-  if (place.includes('src/component.js') && text.endsWith('for import "default"')) {
+  if (/src\/(component|development\/entry)\.js/.test(place) && text.endsWith('for import "default"')) {
     return 'the agent has no default export: write `export default function handle(message) { … }`';
   }
   return `${place}: ${text}`;
@@ -162,7 +171,7 @@ function explain({ text, location }) {
  * @param {string} root
  * @returns {import('./src/logs.js').Sources}
  */
-function sourcesOf(map, root) {
+export function sourcesOf(map, root) {
   const files = map.sources.map((source) => resolve(root, source));
   const own = files.map((file) => relative(SDK, file).startsWith('..') && !ADDED.test(file));
   let [source, line] = [0, 0];

@@ -12,8 +12,9 @@ const RESUME_AS_RETURN = /(?<=resume\()k\d* === "return"(?= \? k\d* : "next", (v
  * The code without `async` functions, and short: QuickJS keeps the source of each function, and that of a nested one again.
  * @param {{ transform(code: string, options: object): Promise<{ code: string, map: string }> }} esbuild
  * @param {string} code With its source map.
+ * @param {string} [format] That of the result.
  */
-export async function lower(esbuild, code) {
+export async function lower(esbuild, code, format = 'esm') {
   const options = { format: 'esm', sourcesContent: false, logLevel: 'silent' };
   const supported = { 'async-await': false, 'async-generator': false, 'for-await': false };
   const convert = (/** @type {string} */ text) =>
@@ -23,7 +24,7 @@ export async function lower(esbuild, code) {
   const corrected = withThisForSuper(converted.code).replace(RESUME_AS_RETURN, '$& && $1[1]');
   // Not `minifySyntax`: it joins statements, and QuickJS often knows only the statement of an exception.
   const short = { minifyWhitespace: true, minifyIdentifiers: true, lineLimit: 1000 };
-  return esbuild.transform(corrected, { ...options, ...short, sourcemap: 'external' });
+  return esbuild.transform(corrected, { ...options, ...short, format, sourcemap: 'external' });
 }
 
 /**

@@ -7,6 +7,8 @@
 //!
 //! The hash detects damage (a torn write, a bad disk); it does not prove the file's origin.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
 use crate::capacity::Needs;
@@ -27,6 +29,9 @@ pub(crate) struct About {
     pub(crate) digest: Digest,
     pub(crate) needs: Needs,
     pub(crate) imports: Vec<String>,
+    /// See `compile::argument`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) argument: Option<Arc<str>>,
 }
 
 /// A digest as its 64 digits.
@@ -81,7 +86,7 @@ impl<'a> Artifact<'a> {
     /// The file's bytes.
     pub(crate) fn write(&self) -> Vec<u8> {
         let about = serde_json::to_vec(&self.about).expect("plain data always becomes JSON");
-        let length = u32::try_from(about.len()).expect("imports are few and their names bounded");
+        let length = u32::try_from(about.len()).expect("imports and argument are bounded");
         let mut body = Vec::with_capacity(about.len() + self.code.len() + 4);
         body.extend_from_slice(&length.to_le_bytes());
         body.extend_from_slice(&about);
@@ -106,6 +111,7 @@ mod tests {
             digest: Digest::of(b"wasm"),
             needs: Needs::default(),
             imports: vec!["caxton:agent/log@0.1.0".to_owned()],
+            argument: Some("source".into()),
         };
         let code = b"machine code".as_slice();
         let bytes = Artifact {

@@ -68,6 +68,7 @@ struct Shared {
     digest: Digest,
     needs: Needs,
     imports: Vec<String>,
+    argument: Option<Arc<str>>,
     // Last: released after the code is dropped.
     _permit: ProgramPermit,
 }
@@ -111,6 +112,7 @@ impl Program {
                 digest: artifact.about.digest,
                 needs: artifact.about.needs,
                 imports: artifact.about.imports,
+                argument: artifact.about.argument,
                 _permit: permit,
             }),
         })
@@ -191,6 +193,7 @@ impl Program {
         let permit = Arc::clone(&reservation.permit);
         let running = engine.ticker.enter().ok_or(Fault::Stopped)?;
         let mut store = Store::new(&engine.wasm, State::new(host, limits, environment));
+        store.data_mut().argument.clone_from(&self.shared.argument);
         guard(&mut store);
         store.data_mut().begin(crate::clock::now());
         let clock = Arc::clone(&store.data().clock);

@@ -37,6 +37,8 @@ pub(crate) struct State {
     pub(crate) limits: Arc<Limits>,
     /// The program's environment variables.
     pub(crate) environment: Arc<BTreeMap<String, String>>,
+    /// The text that the program carries, see `compile::argument`.
+    pub(crate) argument: Option<Arc<str>>,
     /// `None` until the program calls a function of WASI.
     pub(crate) wasi: Option<Box<wasi::Context>>,
     pub(crate) draft: ReactionDraft,
@@ -79,6 +81,7 @@ impl State {
             is_in_worker: false,
             stopped_for: None,
             wasi: None,
+            argument: None,
             host,
             limits,
             environment,

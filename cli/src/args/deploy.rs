@@ -58,6 +58,9 @@ pub struct Deploy {
     /// Show the output of the build command also if it succeeds
     #[arg(short, long)]
     pub verbose: bool,
+    /// Whether `caxton agent dev` deploys.
+    #[arg(skip)]
+    pub is_development: bool,
 }
 
 /// The settings of a deployment. An empty value resets a list to its default.

@@ -172,7 +172,7 @@ async fn prepare(
     };
     let settings = settings::of_project(app, client, &project.file, overrides).await?;
     if !args.no_build {
-        project.build(app, &shown(&one.agent), args.verbose).await?;
+        project.build(app, &shown(&one.agent), args).await?;
     }
     Ok(Some(settings))
 }

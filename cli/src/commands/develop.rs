@@ -35,6 +35,7 @@ pub(super) async fn run(app: &App, args: Develop) -> Result<Exit, CliError> {
         name: args.name,
         settings: args.settings,
         grant: args.grant,
+        is_development: true,
         ..Deploy::default()
     };
     let tenant = &client.target().tenant;

@@ -15,9 +15,14 @@ if ! $python -c 'import sys; sys.exit(sys.version_info < (3, 11))'; then
   echo "          Install it, for example 3.13, then run: rm -r .venv && python3.13 -m venv .venv" >&2
   exit 1
 fi
-if ! $python -c 'import componentize_py, pytest' 2>/dev/null; then
+if ! $python -c 'from importlib.util import find_spec as f; exit(not (f("componentize_py") and f("pytest")))'; then
   $python -m pip --version >/dev/null 2>&1 || $python -m ensurepip >/dev/null
   $python -m pip install --quiet componentize-py==0.25.1 pytest
+fi
+export RUST_BACKTRACE=0
+if [ -n "${CAXTON_DEV:-}" ]; then # `caxton agent dev` compiles only when the packages have changed.
+  PYTHONPATH=sdk exec $python -P -m caxton.libraries.development_build "{{name}}.wasm" \
+    .venv/bin/componentize-py -d wit -w $world componentize
 fi
 packages=$($python -c 'import sysconfig; print(sysconfig.get_path("purelib"))')
 # The SDK is imported first: it must see which generators of random numbers get a seed, and reseeds the others.
@@ -28,5 +33,5 @@ import caxton.libraries.program
 from app import Handler
 caxton.libraries.program.finish()
 END
-RUST_BACKTRACE=0 .venv/bin/componentize-py -d wit -w $world componentize -p . -p sdk -p "$packages" \
+.venv/bin/componentize-py -d wit -w $world componentize -p . -p sdk -p "$packages" \
   -p "$entry" caxton_entry -o "{{name}}.wasm"

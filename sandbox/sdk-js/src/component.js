@@ -24,17 +24,20 @@ import * as http from 'caxton-http';
 import * as models from 'caxton-models';
 import * as parts from 'caxton-parts';
 import * as tasks from 'caxton-tasks';
+// Only a build for `caxton agent dev` has it.
+import * as development from 'caxton-development';
 import program, * as exported from 'caxton-program';
 
 import { endBuild, runJobs } from './engine/jobs.js';
 import { CallError, ContractError, Denied, FetchError, ModelError, errorOf } from './errors.js';
 import { locateScopes, newScope } from './host.js';
+import { describe } from './logs.js';
 import { Message } from './messages.js';
 import { agentOf, finish, react } from './program.js';
 import { encode, wellFormed } from './text.js';
 
 // Each export is named, so that the bundler still drops the unused ones.
-const agent = agentOf({
+let agent = agentOf({
   [Symbol.toStringTag]: 'Module',
   default: program,
   stateFormat: exported.stateFormat,
@@ -125,9 +128,23 @@ const node = {
 let scope;
 locateScopes(() => scope);
 
+let { load } = development;
+
+/** @param {() => unknown} load */
+function loadAgent(load) {
+  try {
+    agent = agentOf(load());
+  } catch (exception) {
+    node.report(describe(exception));
+    exit({ tag: 'err' });
+  }
+}
+
 const handler = {
   /** @param {import('../index.js').Received} received */
   handleMessage(received) {
+    if (load) loadAgent(load);
+    load = undefined;
     try {
       endBuild();
       const { loop } = (scope = newScope(node));

@@ -48,6 +48,11 @@ declare module 'wasi:random/random@0.2.12' {
 
 declare module 'wasi:cli/environment@0.2.12' {
   export function getEnvironment(): [string, string][];
+  export function getArguments(): string[];
+}
+
+declare module 'caxton-development' {
+  export const load: (() => unknown) | undefined;
 }
 
 declare module 'wasi:cli/exit@0.2.12' {

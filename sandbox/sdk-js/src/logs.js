@@ -197,8 +197,10 @@ function classesOf(error) {
 function frameOf(text) {
   const [, name, file, line, column] = /^\s*at (?:(.*?) \()?(.*?):(\d+):(\d+)\)?$/.exec(text) ?? [];
   if (!file) return [];
-  /** @type {Sources | undefined} */
-  const sources = /** @type {any} */ (globalThis).caxtonSources;
+  const { caxtonSources, caxtonEvaluated } = /** @type {any} */ (globalThis);
+  /** The second are those of development.js. @type {Sources | undefined} */
+  const sources = file.startsWith('<') ? caxtonEvaluated : caxtonSources;
+  if (caxtonSources && !sources) return [];
   const place = sources ? placeIn(sources, Number(line), Number(column)) : placeInNode(file, line);
   return place ? [place + (name && !name.startsWith('<') ? ` in ${name}` : '')] : [];
 }

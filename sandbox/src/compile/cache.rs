@@ -4,11 +4,13 @@
 //!
 //! The folder is bounded: least recently used programs are evicted and compiled again if needed.
 
+use std::collections::VecDeque;
 use std::fs::{self, DirBuilder, File};
 use std::hash::{Hash, Hasher};
 use std::os::unix::fs::{DirBuilderExt, FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use caxton_files::{Access, DataFile, data_file};
 use sha2::{Digest as _, Sha256};
@@ -19,6 +21,8 @@ use caxton_capabilities::Digest;
 
 /// The extension of compiled programs.
 const SUFFIX: &str = "caxton";
+/// Interpreters whose last programs are remembered.
+const BASES_MAX: usize = 256;
 
 #[derive(Debug)]
 pub(crate) struct Cache {
@@ -27,6 +31,8 @@ pub(crate) struct Cache {
     /// A hash of everything that the code depends on.
     fit: String,
     next: AtomicU64,
+    /// For the bytes before an argument, the last program that has them. The newest is first.
+    bases: Mutex<VecDeque<(Digest, Digest)>>,
 }
 
 /// A hasher whose result does not change with the release of the Rust compiler.
@@ -90,6 +96,7 @@ impl Cache {
             bytes_max,
             fit: format!("{:016x}", fit.finish()),
             next: AtomicU64::new(0),
+            bases: Mutex::default(),
         };
         // Programs compiled by another version or for another machine cannot be used.
         for entry in fs::read_dir(&cache.folder)? {
@@ -176,8 +183,40 @@ impl Cache {
         }
     }
 
+    fn bases(&self) -> MutexGuard<'_, VecDeque<(Digest, Digest)>> {
+        self.bases.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Writes a program with the code of one that differs only in its argument; `None` if there is none.
+    pub(crate) fn derive(
+        &self,
+        base: Digest,
+        digest: Digest,
+        argument: Option<Arc<str>>,
+    ) -> Option<std::io::Result<(PathBuf, About)>> {
+        let (_, other) = *self.bases().iter().find(|(known, _)| *known == base)?;
+        let bytes = data_file::read(&self.path(other)).ok()?;
+        let Artifact { about, code } = Artifact::read(&bytes)
+            .ok()
+            .filter(|read| read.about.digest == other)?;
+        let about = About {
+            digest,
+            argument,
+            ..about
+        };
+        Some(
+            self.keep(about.clone(), Some(base), code)
+                .map(|path| (path, about)),
+        )
+    }
+
     /// Writes a program atomically, also with respect to a power failure.
-    pub(crate) fn keep(&self, about: About, code: &[u8]) -> std::io::Result<PathBuf> {
+    pub(crate) fn keep(
+        &self,
+        about: About,
+        base: Option<Digest>,
+        code: &[u8],
+    ) -> std::io::Result<PathBuf> {
         let (path, digest) = (self.path(about.digest), about.digest);
         let number = self.next.fetch_add(1, Ordering::Relaxed);
         let own = format!("{}.{}.{number}.part", digest.to_hex(), std::process::id());
@@ -190,6 +229,12 @@ impl Cache {
             let _ = fs::remove_file(&part);
         }
         written?;
+        if let Some(base) = base {
+            let mut bases = self.bases();
+            bases.retain(|(known, _)| *known != base);
+            bases.push_front((base, digest));
+            bases.truncate(BASES_MAX);
+        }
         self.trim(Some(digest));
         Ok(path)
     }

@@ -7,6 +7,7 @@
 //! The machine code itself cannot be verified. The child's confinement limits what a hostile program can do while it is
 //! compiled; the result is as trustworthy as Cranelift.
 
+mod argument;
 mod cache;
 mod check;
 mod child;
@@ -109,6 +110,18 @@ pub struct Compiled {
 }
 
 impl Compiled {
+    fn of_cache((artifact, about): (PathBuf, About), begun: std::time::Instant) -> Self {
+        Self {
+            digest: about.digest,
+            artifact,
+            cached: true,
+            needs: about.needs,
+            imports: about.imports,
+            confined: None,
+            took: clock::now().saturating_duration_since(begun),
+        }
+    }
+
     /// The content of the artifact, for a worker. Blocks.
     ///
     /// # Errors
@@ -208,6 +221,28 @@ struct Shared {
     waiting: AtomicUsize,
 }
 
+/// A program, divided at its argument.
+struct Parts {
+    digest: Digest,
+    /// What is compiled.
+    wasm: Arc<[u8]>,
+    /// Its digest, if the program has an argument.
+    base: Option<Digest>,
+    argument: Option<Arc<str>>,
+}
+
+impl Parts {
+    fn of(wasm: Arc<[u8]>) -> Result<Self, Refusal> {
+        let split = argument::split(&wasm)?;
+        Ok(Self {
+            digest: Digest::of(&wasm),
+            base: split.map(|(base, _)| Digest::of(base)),
+            argument: split.map(|(_, text)| text.into()),
+            wasm: split.map_or_else(|| Arc::clone(&wasm), |(base, _)| base.into()),
+        })
+    }
+}
+
 /// A slot in the queue, released when dropped.
 struct QueueSlot<'a>(&'a AtomicUsize);
 
@@ -250,12 +285,22 @@ impl Compiler {
     pub async fn compile(&self, wasm: Arc<[u8]>) -> Result<Compiled, CompileError> {
         let begun = clock::now();
         self.precheck(&wasm)?;
-        let digest = {
-            let wasm = Arc::clone(&wasm);
-            self.blocking(move |_| Digest::of(&wasm)).await?
-        };
+        let Parts {
+            digest,
+            wasm,
+            base,
+            argument,
+        } = self.blocking(move |_| Parts::of(wasm)).await??;
         if let Some(found) = self.find(digest, begun).await? {
             return Ok(found);
+        }
+        if let Some(base) = base {
+            let argument = argument.clone();
+            let derived = self.blocking(move |shared| shared.cache.derive(base, digest, argument));
+            if let Some(kept) = derived.await? {
+                let kept = kept.map_err(|source| CompileError::Cache { digest, source })?;
+                return Ok(Compiled::of_cache(kept, begun));
+            }
         }
         let place = self.queue()?;
         let child = self.shared.children.acquire().await;
@@ -276,11 +321,12 @@ impl Compiler {
             digest,
             needs: accepted.needs,
             imports: accepted.imports.clone(),
+            argument,
         };
         let kept = self
             .blocking(move |shared| {
                 let code = bytes.get(code).unwrap_or_default();
-                shared.cache.keep(about, code)
+                shared.cache.keep(about, base, code)
             })
             .await?;
         let artifact = kept.map_err(|source| CompileError::Cache { digest, source })?;
@@ -360,15 +406,7 @@ impl Compiler {
         let found = self
             .blocking(move |shared| shared.cache.find(digest))
             .await?;
-        Ok(found.map(|(artifact, about)| Compiled {
-            digest,
-            artifact,
-            cached: true,
-            needs: about.needs,
-            imports: about.imports,
-            confined: None,
-            took: clock::now().saturating_duration_since(begun),
-        }))
+        Ok(found.map(|found| Compiled::of_cache(found, begun)))
     }
 
     /// Runs slow work on a thread for blocking tasks.

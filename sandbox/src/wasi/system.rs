@@ -138,7 +138,11 @@ fn link_environment(linker: &mut Linker<State>) -> Result<()> {
             .map(|(name, value)| (name.clone(), value.clone()));
         Ok((copied.collect::<Vec<_>>(),))
     })?;
-    environment.function("get-arguments", |_, ()| Ok((Vec::<String>::new(),)))?;
+    environment.function("get-arguments", |state, ()| {
+        // Only the first call has it, because it can exceed the limit `copy_bytes`.
+        let text = state.argument.take();
+        Ok((Vec::from_iter(text.as_deref().map(str::to_owned)),))
+    })?;
     environment.function("initial-cwd", |_, ()| Ok((None::<String>,)))?;
     let mut exit = Interface::begin(linker, "cli/exit")?;
     exit.function(

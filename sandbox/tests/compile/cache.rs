@@ -131,3 +131,30 @@ async fn artifacts_of_another_version_are_removed() {
     let _compiler = compiler_in(folder.path(), CompileLimits::default());
     assert!(!foreign.exists() && notes.exists());
 }
+
+fn with_argument(wasm: &[u8], text: &str) -> Arc<[u8]> {
+    let content = format!("\x0fcaxton:argument{text}");
+    let length = u8::try_from(content.len()).unwrap();
+    [wasm, &[0, length], content.as_bytes()].concat().into()
+}
+
+#[tokio::test]
+async fn programs_that_differ_only_in_their_argument_are_compiled_once() {
+    let folder = tempfile::tempdir().unwrap();
+    let compiler = compiler_in(folder.path(), CompileLimits::default());
+    let compile = async |wasm: &[u8], text| {
+        let wasm = with_argument(wasm, text);
+        let compiled = compiler.compile(Arc::clone(&wasm)).await.unwrap();
+        assert_eq!(
+            engine().load(&compiled.artifact).unwrap().digest(),
+            Digest::of(&wasm)
+        );
+        compiled
+    };
+    assert!(!compile(&good(), "one").await.cached);
+    assert!(!compile(&demo("echo"), "one").await.cached);
+    let second = compile(&good(), "two").await;
+    assert!(second.cached);
+    std::fs::write(&second.artifact, "damaged").unwrap();
+    assert!(!compile(&good(), "three").await.cached);
+}

@@ -115,8 +115,9 @@ impl Project {
         &self,
         app: &App,
         agent: &str,
-        is_verbose: bool,
+        args: &crate::args::Deploy,
     ) -> Result<(), CliError> {
+        let is_verbose = args.verbose;
         let Some(command) = &self.file.build else {
             return Ok(());
         };
@@ -135,6 +136,7 @@ impl Project {
         };
         let mut shell = Command::new("/bin/sh");
         shell.args(["-c", command]).current_dir(&self.folder);
+        shell.envs(args.is_development.then_some(("CAXTON_DEV", "1")));
         shell.stdin(Stdio::null()).stdout(out).stderr(err);
         let progress = (!is_verbose).then(|| app.terminal.progress());
         if let Some(progress) = &progress {

@@ -82,7 +82,7 @@ def _handle(program: Instance, received: Any) -> list[Any]:
     _GENERATORS.reseed()
     message = _message(received)
     try:
-        answers = react(program, message, _NODE)
+        answers = react(program, message, NODE)
     except errors.Error as error:
         kind = next((made for kind, made in _ERRORS.items() if isinstance(error, kind)), types.AgentError_Failed)
         raise Err(kind(well_formed(str(error)))) from None
@@ -331,4 +331,4 @@ _EVENTS: dict[str, Callable[[Any], Event]] = {
     "Event_Failed": lambda value: ("failed", (value.kind, value.reason)),
 }
 
-_NODE = Node()
+NODE = Node()

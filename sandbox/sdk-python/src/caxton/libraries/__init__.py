@@ -4,6 +4,7 @@
 - `exchange`: one HTTP request as a task of the node. `for_httpx`, `for_requests` and `for_urllib` use it.
 - `program`: what only a compiled program needs, with `ssl_stand_in` and `jiter_stand_in`.
 - `files`: the modules and data files that a compiled program can still read.
+- `development`, `development_build`: the programs of `caxton agent dev`, which carry the project's files as text.
 """
 
 import importlib

@@ -18,7 +18,7 @@ import re
 import stat
 import sys
 import zlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from importlib.util import spec_from_file_location
 from types import ModuleType
@@ -45,7 +45,7 @@ _LEFT_OUT = frozenset(
         "site-packages",
     ]
 )
-_TOOLS = frozenset(
+TOOLS = frozenset(
     ["caxton", "componentize_py", "pip", "pkg_resources", "pygments", "pytest", "_pytest", "setuptools", "wit_world"]
 )
 _NO_DATA = (".pyc", ".pyi", ".so", ".pyd", ".dylib", ".a", ".c", ".h", ".pyx", ".md", ".rst")
@@ -66,16 +66,17 @@ def names_in(folder: str) -> list[str]:
     return _listings[folder]
 
 
-def embed() -> None:
-    """Copies the files, and replaces the functions that read files."""
+def embed(packages: Iterable[str] = ()) -> None:
+    """Copies the files, also those of these packages, and replaces the functions that read files."""
     # Not `os`, which is frozen into the interpreter.
     library = os.path.dirname(contextlib.__file__)
     loaded = {getattr(module, "__file__", None) for module in list(sys.modules.values())}
-    for path in _files_below(library):
+    for path in files_below(library):
         if path.endswith(".py") and path not in loaded:
             _add(path)
-    _add_packages([folder for folder in sys.path if not folder.startswith(library)], loaded)
-    _add_data()
+    _add_packages([folder for folder in sys.path if not folder.startswith(library)], loaded, packages)
+    for path in data_files(PROJECT):
+        _add(path)
     sys.meta_path.insert(sys.meta_path.index(PathFinder), _Finder())
     for owner, name, function in (
         (builtins, "open", _open),
@@ -88,12 +89,12 @@ def embed() -> None:
         replace(owner, name, function)
 
 
-def _files_below(path: str) -> Iterator[str]:
+def files_below(path: str) -> Iterator[str]:
     if os.path.isfile(path):
         yield path
     for name in names_in(path):
         if name not in _LEFT_OUT and not name.startswith("."):
-            yield from _files_below(f"{path}/{name}")
+            yield from files_below(f"{path}/{name}")
 
 
 def _content(path: str) -> bytes:
@@ -102,47 +103,55 @@ def _content(path: str) -> bytes:
 
 
 def _add(path: str) -> None:
-    _files[path] = zlib.compress(_content(path))
+    add(path, zlib.compress(_content(path)))
+
+
+def add(path: str, compressed: bytes) -> None:
+    _files[path] = compressed
     while path != "/":
         path, name = os.path.split(path)
         _folders.setdefault(path, set()).add(name)
 
 
-def _add_packages(folders: list[str], loaded: set[str | None]) -> None:
-    wanted = {name.partition(".")[0] for name in sys.modules}
-    seen = set(_TOOLS | sys.stdlib_module_names)
+def _add_packages(folders: list[str], loaded: set[str | None], packages: Iterable[str]) -> None:
+    wanted = {name.partition(".")[0] for name in (*sys.modules, *packages)}
+    seen = set(TOOLS | sys.stdlib_module_names)
     while missing := wanted - seen:
         seen |= missing
         roots = [
             f"{folder}/{name}" for folder in folders for name in names_in(folder) if name.removesuffix(".py") in missing
         ]
-        for path in (path for root in roots for path in _files_below(root)):
+        for path in (path for root in roots for path in files_below(root)):
             if path.endswith(".py"):
-                for source, names in _IMPORT.findall(_content(path)):
-                    wanted.update(re.findall(r"(?:^|,)\s*(\w+)", (source or names).decode()))
+                wanted.update(imports_in(_content(path)))
             elif path.startswith(f"{PROJECT}/") or path.endswith(_NO_DATA):
                 continue
             if path not in loaded:
                 _add(path)
 
 
-def _add_data() -> None:
-    if "pyproject.toml" not in names_in(PROJECT):
+def imports_in(source: bytes) -> Iterator[str]:
+    """The packages that a module imports anywhere."""
+    for package, names in _IMPORT.findall(source):
+        yield from re.findall(r"(?:^|,)\s*(\w+)", (package or names).decode())
+
+
+def data_files(project: str) -> Iterator[str]:
+    if "pyproject.toml" not in names_in(project):
         return
     import glob
     import tomllib
 
-    with open(f"{PROJECT}/pyproject.toml", encoding="utf-8-sig") as file:
+    with open(f"{project}/pyproject.toml", encoding="utf-8-sig") as file:
         patterns = tomllib.loads(file.read()).get("tool", {}).get("caxton", {}).get("data", [])
     if not isinstance(patterns, list) or not all(isinstance(pattern, str) for pattern in patterns):
         raise ValueError('pyproject.toml: `data` of `[tool.caxton]` must be a list such as ["prompts/*.txt"]')
     for pattern in patterns:
-        found = [os.path.abspath(match) for match in glob.glob(os.path.join(PROJECT, pattern), recursive=True)]
-        paths = [path for match in found for path in _files_below(match) if path.startswith(f"{PROJECT}/")]
+        found = map(os.path.abspath, glob.glob(os.path.join(glob.escape(project), pattern), recursive=True))
+        paths = [path for match in found for path in files_below(match) if path.startswith(f"{project}/")]
         if not paths:
             raise ValueError(f"pyproject.toml: `{pattern}` in `data` matches no file of the project")
-        for path in paths:
-            _add(path)
+        yield from paths
 
 
 def _read(path: str) -> bytes:

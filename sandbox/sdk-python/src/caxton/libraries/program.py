@@ -3,7 +3,7 @@
 import importlib
 import os
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from importlib.machinery import ModuleSpec
 from types import ModuleType
@@ -32,13 +32,13 @@ def prepare() -> None:
         after_import(name, _remove_pools)
 
 
-def finish() -> None:
+def finish(packages: Iterable[str] = ()) -> None:
     """Follows the imports of the program. A project's `build.sh` calls it."""
     for package, modules in _IMPORTED_ON_USE.items():
         for module in modules if package in sys.modules else []:
             with suppress(ImportError):
                 importlib.import_module(module)
-    files.embed()
+    files.embed(packages)
 
 
 class _NativeCode:
