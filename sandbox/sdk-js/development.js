@@ -24,42 +24,42 @@ const TOOLS = ['build.js', 'bundle.js', 'lower.js', 'package.json', 'wit/world.w
 const IMPORT = /^import (?:([^";]*|\{[^}]*\}) from )?"caxton-package:([^"]*)"(?: with \{[^}]*\})?;/gm;
 const IMPORT_CALL = /\b(import|__require\d*)\("caxton-package:([^"]*)"\)/g;
 
+/** An identifier for a package. @param {string} path @param {boolean} isRequired */
+const keyOf = (path, isRequired) => `${isRequired ? 'required' : 'imported'}_${Buffer.from(path).toString('hex')}`;
+
 /**
  * A plugin of esbuild that leaves out the SDK and the packages. It notes each under its key.
  * @param {string} root
- * @param {Map<string, { path: string, isRequired: boolean }>} packages
+ * @param {Map<string, { name: string, path: string, isRequired: boolean }>} packages
  */
 function withoutPackages(root, packages) {
-  /** @param {string} path @param {string} kind */
-  function external(path, kind) {
+  /** @param {string} name @param {string} path @param {string} kind */
+  function external(name, path, kind) {
     const isRequired = kind === 'require-call';
-    const key = Buffer.from(`${isRequired} ${isAbsolute(path) ? relative(root, path) : path}`).toString('base64url');
-    packages.set(key, { path, isRequired });
+    const key = keyOf(isAbsolute(path) ? relative(root, path) : path, isRequired);
+    packages.set(key, { name, path, isRequired });
     return { path: `caxton-package:${key}`, external: true };
   }
   /** @param {any} plugin */
   function setup(plugin) {
     plugin.onResolve({ filter: /^[^./]/ }, async (/** @type {any} */ { path, kind, pluginData, ...from }) => {
       if (pluginData || path === 'caxton-program') return undefined;
-      if (/^(caxton$|caxton:|wasi:)/.test(path)) return external(path, kind);
+      if (/^(caxton$|caxton:|wasi:)/.test(path)) return external(path, path, kind);
       const { importer, resolveDir } = from;
       const found = await plugin.resolve(path, { kind, importer, resolveDir, pluginData: true });
       const isPackage = found.namespace === 'file' && /[\\/]node_modules[\\/]/.test(found.path);
-      return isPackage ? external(found.path, kind) : undefined;
+      return isPackage ? external(path, found.path, kind) : undefined;
     });
   }
   return { name: 'packages', setup };
 }
 
-/** The declarations that replace an import, on as many lines. @param {string} names @param {string} key */
-function declarations(names, key) {
-  const from = `caxtonPackages[${JSON.stringify(key)}]`;
-  const [, first, all, listed] = /^([^\s,{*]+)?,? ?(?:\* as (\S+)|(\{[^}]*\}))?$/.exec(names) ?? [];
-  return [
-    first ? `var ${first} = ${from}.default;` : '',
-    all ? `var ${all} = ${from};` : '',
-    listed ? `var ${listed.replace(/ as (?=[^\s,]+\s*[,}])/g, ': ')} = ${from};` : '',
-  ].join('');
+/** The local and the exported name of each binding of an import; `*` for the namespace. @param {string} clause */
+function bindingsOf(clause) {
+  const [, first, all, listed = ''] = /^([^\s,{*]+)?,? ?(?:\* as (\S+)|\{([^}]*)\})?$/.exec(clause) ?? [];
+  const named = listed.split(',').map((binding) => binding.trim().split(' as '));
+  const bindings = [[first, 'default'], [all, '*'], ...named.map(([name, local = name]) => [local, name])];
+  return bindings.filter(([local]) => local);
 }
 
 /** The author's code as a script, and a module that imports its packages. @param {string} root @param {string} agent */
@@ -68,27 +68,37 @@ async function divide(root, agent) {
   const packages = new Map();
   const options = { plugins: [withoutPackages(root, packages)], supported: { 'import-meta': false } };
   const own = await build(root, join(SDK, 'src/development/entry.js'), () => ({ path: realpathSync(agent) }), options);
-  /** In the order of the imports, on which a polyfill can depend. @type {Set<string>} */
-  const used = new Set();
+  // In the order of the imports, on which a polyfill can depend. The SDK is always first, so that a new import of it changes nothing.
+  const used = new Set([keyOf('caxton', false)]);
+  /** Each use of an imported name reads it from its package, which may change it. @type {Record<string, string>} */
+  const define = {};
+  /** @type {string[][]} */
+  const expected = [];
   const plain = own.code
-    .replace(IMPORT, (_, names = '', key) => used.add(key) && declarations(names, key))
+    .replace(IMPORT, (statement, clause = '', key) => {
+      used.add(key);
+      for (const [local, name] of bindingsOf(clause)) {
+        define[local] = `caxtonPackages.${key}${name === '*' ? '' : `.${name}`}`;
+        if (name !== '*') expected.push([key, name, packages.get(key)?.name ?? '']);
+      }
+      return statement.replace(/.+/g, '');
+    })
     .replace(IMPORT_CALL, (_, call, key) => {
       used.add(key);
-      return `${call === 'import' ? 'Promise.resolve' : ''}(caxtonPackages[${JSON.stringify(key)}])`;
+      return `${call === 'import' ? 'Promise.resolve' : ''}(caxtonPackages.${key})`;
     });
-  const { code, map } = await lower(esbuildOf(root), plain, 'iife');
+  const { code, map } = await lower(esbuildOf(root), plain, { format: 'iife', define });
   const { names, lines } = sourcesOf(JSON.parse(map), root);
   const sources = JSON.stringify({ names, lines: ['', ...lines] });
-  // The SDK is always first, so that a new import of it keeps the module.
-  const sdk = Buffer.from('false caxton').toString('base64url');
-  const imports = [...new Set([sdk, ...used])].map((key, at) => {
+  const head = `globalThis.caxtonEvaluated = ${sources}; caxtonExpect(${JSON.stringify(expected)});`;
+  const imports = [...used].map((key) => {
     const { path = 'caxton', isRequired = false } = packages.get(key) ?? {};
     const name = JSON.stringify(path);
-    const statement = isRequired ? `const p${at} = require(${name});` : `import * as p${at} from ${name};`;
-    return `${statement} caxtonPackages[${JSON.stringify(key)}] = p${at};\n`;
+    const statement = isRequired ? `const ${key} = require(${name});` : `import * as ${key} from ${name};`;
+    return `${statement} caxtonPackages.${key} = ${key};\n`;
   });
   return {
-    script: `globalThis.caxtonEvaluated = ${sources}; (function () { 'use strict';\n${code}\n})();`,
+    script: `${head} (function () { 'use strict';\n${code}\n})();`,
     module: `globalThis.caxtonPackages = {};\n${imports.join('')}export default () => {};\n`,
   };
 }

@@ -12,13 +12,13 @@ const RESUME_AS_RETURN = /(?<=resume\()k\d* === "return"(?= \? k\d* : "next", (v
  * The code without `async` functions, and short: QuickJS keeps the source of each function, and that of a nested one again.
  * @param {{ transform(code: string, options: object): Promise<{ code: string, map: string }> }} esbuild
  * @param {string} code With its source map.
- * @param {string} [format] That of the result.
+ * @param {{ format?: string, define?: Record<string, string> }} [more] That of the result; expressions that replace names.
  */
-export async function lower(esbuild, code, format = 'esm') {
+export async function lower(esbuild, code, { format = 'esm', define = {} } = {}) {
   const options = { format: 'esm', sourcesContent: false, logLevel: 'silent' };
   const supported = { 'async-await': false, 'async-generator': false, 'for-await': false };
   const convert = (/** @type {string} */ text) =>
-    esbuild.transform(text, { ...options, supported, sourcemap: 'inline' });
+    esbuild.transform(text, { ...options, supported, define, sourcemap: 'inline' });
   // esbuild cannot convert an `await` outside functions. In a function, the whole source is kept twice more.
   const converted = await convert(code).catch(() => convert(`globalThis.caxtonLoading = (async () => {${code}\n})();`));
   const corrected = withThisForSuper(converted.code).replace(RESUME_AS_RETURN, '$& && $1[1]');

@@ -81,14 +81,20 @@ def test_javascript_keeps_its_packages(develop):
     base = folder / "node_modules/.cache/caxton/agent.js/base.wasm"
     built = base.stat().st_mtime_ns
     session.save("word.js", "export const word = 'zwö';", "says zwö")
-    session.save("word.js", "export const word = 'fails';", "Error: no answer at agent.js:8")
+    session.save("word.js", "export const word = 'fails';", "Error: no answer at agent.js:8\n")
     session.save("word.js", "export const word = ;", "word.js:1")
     session.save("word.js", "\nexport const word = missing();", "missing is not defined at word.js:2")
+    session.save("word.js", "export { nope as word } from 'caxton';", "`caxton` has no export `nope`")
     assert base.stat().st_mtime_ns == built
     (folder / "node_modules/small").mkdir()
+    (folder / "node_modules/small/package.json").write_text("{}")
     for word in ("three", "four"):
         (folder / "node_modules/small/index.js").write_text(f"module.exports = '{word}';")
         session.save("word.js", f"export {{ default as word }} from 'small'; // {word}", f"says {word}")
+    (folder / "node_modules/small/index.js").write_text("export let word = 'old'; export const set = () => word = 'new';")
+    session.save("word.js", "import { set } from 'small'; export * from 'small'; set();", "says new")
+    code = "import {\n  set,\n  word as now,\n} from 'small';\nset();\nexport const word = ((set) => `${set} ${now}`)('own');"
+    session.save("word.js", code, "says own new")
 
 
 def test_python_keeps_its_packages(develop):

@@ -132,7 +132,9 @@ fn local_agent(app: &App, record: &AgentRecord) -> types::Agent {
         version: record.current,
         sequence: record.sequence,
         partition: crate::ledgers::number(record.partition),
-        program: version.map(program).unwrap_or_default(),
+        program: version
+            .map(|version| program(version.program))
+            .unwrap_or_default(),
         source: version
             .map(|version| version.source.clone())
             .unwrap_or_default(),
@@ -184,12 +186,12 @@ fn local_agent(app: &App, record: &AgentRecord) -> types::Agent {
     }
 }
 
-/// The program of a version. The digest of a remote agent names no stored program.
-fn program(version: &Version) -> String {
-    if version.is_remote() {
+/// The digest of a remote agent names no stored program.
+pub(crate) fn program(digest: caxton_capabilities::Digest) -> String {
+    if digest == caxton_actors::ports::REMOTE_PROGRAM {
         "remote".to_owned()
     } else {
-        version.program.to_string()
+        digest.to_string()
     }
 }
 
@@ -254,7 +256,7 @@ pub(super) fn whole_agent(app: &App, record: &AgentRecord) -> types::Agent {
                 (version.is_rejected && version.number != record.current)
                     .then(|| "rolled-back".to_owned())
             },
-            program: program(version),
+            program: program(version.program),
             source: version.source.clone(),
             deployed_at: rfc3339_ms(version.deployed_ms),
             deployed_by: version.deployed_by.to_string(),

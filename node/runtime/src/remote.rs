@@ -178,6 +178,11 @@ impl RemoteHost {
         }
     }
 
+    /// Writes a line of the node into the agent's log.
+    pub fn log(&self, text: &str) {
+        self.0.write_log("node", text);
+    }
+
     /// Ends the attempt. Returns its result, unless the node has failed meanwhile, and what it has spent.
     pub async fn end(
         &self,

@@ -219,6 +219,8 @@ function frameOf(text) {
  */
 export function placeIn({ names, lines }, line, column) {
   const found = (lines[line - 1] ?? '').split(',').map((digits) => parseInt(digits, 36));
+  // The helpers of esbuild precede all places.
+  if (found[0] >= column) return undefined;
   let at = 0;
   while (found[at + 3] < column) at += 3;
   const name = names[found[at + 1]];

@@ -104,6 +104,9 @@ impl Calls {
 
     /// Waits until no call is open.
     pub(super) async fn until_ended(&self) -> Result<(), ProgramFailure> {
+        if !self.open.is_empty() {
+            self.host.log("the attempt has ended; the next one follows when its open calls have their results");
+        }
         self.open.close();
         self.open.wait().await;
         Ok(())

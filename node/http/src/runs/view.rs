@@ -19,7 +19,7 @@ pub(super) fn run(record: &RunRecord) -> types::Run {
         conversation: record.conversation.to_string(),
         trace: record.trace.to_string(),
         version: record.version,
-        program: record.program.to_string(),
+        program: crate::convert::program(record.program),
         started_at: (record.state != RunState::Queued).then(|| rfc3339_ms(record.started_ms)),
         ended_at: record.ended_ms.map(rfc3339_ms),
         waits_for: record.waits_for.clone(),

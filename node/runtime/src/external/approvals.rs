@@ -82,6 +82,9 @@ impl Caller {
         let obstacle = match approved {
             Some(digest) if digest == held.digest => return Ok(None),
             Some(_) => "and has changed since it was approved",
+            None if self.task.is_none() && self.is_remote => {
+                "which only a run can wait for: send its message at-least-once"
+            }
             None if self.task.is_none() => {
                 "which only a run can wait for: deploy the agent with a journal, and send its message at-least-once"
             }

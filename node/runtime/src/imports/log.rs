@@ -11,7 +11,7 @@ use super::AgentHost;
 use crate::{failures::bounded, refusals::line_time};
 
 impl AgentHost {
-    pub(super) fn write_log(&self, level: &str, text: &str) {
+    pub(crate) fn write_log(&self, level: &str, text: &str) {
         let at = line_time(&*self.node.environment);
         let message = self.authority.handled();
         self.node

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("caxton_remote")
 
-Handler = Callable[[Incoming], Union[Content, None, Awaitable[Optional[Content]]]]
+Handler = Callable[[Incoming], Union[Content, Awaitable[Optional[Content]], None]]
 
 
 def default_socket() -> Path:
@@ -130,7 +130,7 @@ def _handle(message: Incoming, handler: Handler, loop: asyncio.AbstractEventLoop
             withdrawal = message.withdrawal()
             if not message.is_ended:
                 cause = error.kind if isinstance(error, Error) else type(error).__name__
-                message.fail(f"the handler raised {cause}", retry=True)
+                message.fail(f"the handler raised {cause}; see the log of its process", retry=True)
         if withdrawal:
             log.info("message %s was withdrawn: %s", message.id, withdrawal)
         else:
