@@ -326,11 +326,10 @@ async fn first_request_through_a_node_that_was_down_gets_its_reply() -> Result<(
     })
     .await?;
     let _second = home.start_node(&["--name", "node-2"])?;
+    let reply = operator(&home, "node-2")?.ask(request()).await;
     ensure!(
-        operator(&home, "node-2")?
-            .ask(request())
-            .await?
-            .contains("hello")
+        reply.as_ref().is_ok_and(|reply| reply.contains("hello")),
+        "{reply:#?}"
     );
     Ok(())
 }
