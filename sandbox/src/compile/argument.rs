@@ -22,7 +22,7 @@ fn section(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
     Some((*id, content, rest))
 }
 
-/// The bytes before the argument, and its text; `None` if there is none.
+/// Splits a program into its code and its argument. Returns `None` for a program without that section.
 pub(super) fn split(wasm: &[u8]) -> Result<Option<(&[u8], &str)>, Refusal> {
     let mut rest = wasm.get(HEADER_BYTES..).unwrap_or_default();
     while let Some((id, content, after)) = section(rest) {

@@ -187,7 +187,7 @@ impl Cache {
         self.bases.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Writes a program with the code of one that differs only in its argument; `None` if there is none.
+    /// Copies the machine code of a cached program that differs only in its argument. Returns `None` on a cache miss.
     pub(crate) fn derive(
         &self,
         base: Digest,

@@ -1,7 +1,7 @@
 //! The calls of a program for the message that it has: `post` and `part`.
 //!
 //! A call belongs to one attempt. When that has ended, the message is *withdrawn*: the program's calls fail, and its `done` or `fail`
-//! has no effect. So a handler that catches such an error cannot make it the result. The next attempt begins anew, with the journal.
+//! has no effect. So a handler that catches such an error cannot make it the result. The next attempt replays the journal.
 
 use std::time::Duration;
 
