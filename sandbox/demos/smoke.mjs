@@ -32,7 +32,7 @@ function complete({ turns, tools }) {
   return { text, toolCalls, stopReason: 'end', inputTokens: 3n, outputTokens: 5n };
 }
 let pieces;
-export const models = { complete, nextPiece: () => pieces.shift(), close: () => {},
+export const models = { complete, nextPiece: () => pieces.shift(), close: () => {}, setOptions: () => {}, embed: () => [],
   start: (prompt) => { pieces = [{ tag: 'text', val: 'piece' }, { tag: 'done', val: complete(prompt) }]; return 1; } };
 export const parts = { sendNow: (type, content) => globalThis.parts.push(String(Buffer.from(content))) };
 export const calls = { ask: (request) => globalThis.respond(request) };

@@ -101,6 +101,9 @@ typedef struct {
   uint32_t max_tokens;        // Of the completion. The model's setting, which is also the maximum.
   double temperature;         // The provider's default.
   bool has_temperature;       // Needed only for a temperature of 0.
+  const char *const *images;  // Of the last turn: URLs such as `data:image/png;base64,…`, and then NULL. None.
+  const char *tool_choice;    // `auto`. Or `none`, `required`, or the name of the tool that the model must request.
+  const char *schema;         // The JSON Schema of the completion's text. Any text.
 } caxton_prompt_t;
 
 typedef struct {
@@ -118,6 +121,8 @@ void caxton_add_tool_result(caxton_prompt_t *prompt, const char *call_id, const 
 
 // Sends a prompt and waits for the whole completion. It needs the right `model NAME`. `quota`: a budget is used up.
 const caxton_completion_t *caxton_complete(caxton_prompt_t prompt);
+// The vector of a text. `len` has the length that is wanted, or 0 for the model's own, and receives the length.
+const float *caxton_embed(const char *model, const char *text, size_t *len);
 
 // A completion whose text arrives in pieces. It is closed by its end, an error, `caxton_stream_close` or the end of the
 // reaction. At most 16 streams and requests are open at a time. The functions accept the NULL of a failed start.

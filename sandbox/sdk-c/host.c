@@ -209,6 +209,12 @@ IMPORT(MODELS, "complete") void import_complete(PROMPT, void *result);
 IMPORT(MODELS, "start") void import_start(PROMPT, void *result);
 IMPORT(MODELS, "next-piece") void import_next_piece(uint32_t id, void *result);
 IMPORT(MODELS, "close") void import_close(uint32_t id);
+IMPORT(MODELS, "set-options")
+void import_set_options(const host_image_t *images, size_t images_len, bool has_choice, const uint8_t *choice,
+                        size_t choice_len, bool has_schema, const uint8_t *schema, size_t schema_len);
+IMPORT(MODELS, "embed")
+void import_embed(const uint8_t *model, size_t model_len, const agent_string_t *texts, size_t texts_len,
+                  bool has_dimensions, uint32_t dimensions, void *result);
 IMPORT(PARTS, "send-now")
 void import_send_now(const char *content_type, size_t content_type_len, const void *content, size_t content_len,
                      result_t *result);
@@ -231,6 +237,27 @@ bool host_start_stream(const host_prompt_t *prompt, uint32_t *id, host_call_erro
   RESULT(uint32_t) result;
   import_start(PROMPT_ARGUMENTS(prompt), &result);
   return UNPACK(result, id, error);
+}
+
+void host_set_options(const host_options_t *options) {
+  agent_option_string_t choice = options->tool_choice, schema = options->schema;
+  import_set_options(options->images, options->images_len, choice.is_some, choice.val.ptr, choice.val.len,
+                     schema.is_some, schema.val.ptr, schema.val.len);
+}
+
+bool host_embed(agent_string_t model, agent_string_t text, uint32_t dimensions, host_vector_t *vector,
+                host_call_error_t *error) {
+  typedef struct {
+    host_vector_t *ptr;
+    size_t len;
+  } vectors_t;
+  RESULT(vectors_t) result;
+  vectors_t vectors;
+  import_embed(model.ptr, model.len, &text, 1, dimensions > 0, dimensions, &result);
+  if (!UNPACK(result, &vectors, error)) return false;
+  *vector = vectors.ptr[0];
+  free(vectors.ptr);
+  return true;
 }
 
 bool host_next_piece(uint32_t id, host_piece_t *piece, host_call_error_t *error) {

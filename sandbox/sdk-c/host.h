@@ -116,11 +116,31 @@ typedef struct {
   };
 } host_piece_t;
 
+typedef struct {
+  uint32_t turn;
+  agent_string_t url;
+} host_image_t;
+
+typedef struct {
+  host_image_t *images;
+  size_t images_len;
+  agent_option_string_t tool_choice, schema;
+} host_options_t;
+
+typedef struct {
+  float *ptr;
+  size_t len;
+} host_vector_t;
+
 bool host_fetch(const host_request_t *request, host_response_t *response, host_call_error_t *error);
 bool host_complete(const host_prompt_t *prompt, host_completion_t *completion, host_call_error_t *error);
 bool host_start_stream(const host_prompt_t *prompt, uint32_t *id, host_call_error_t *error);
 bool host_next_piece(uint32_t id, host_piece_t *piece, host_call_error_t *error);
 void host_close_stream(uint32_t id);
+void host_set_options(const host_options_t *options);
+// The caller frees the vector.
+bool host_embed(agent_string_t model, agent_string_t text, uint32_t dimensions, host_vector_t *vector,
+                host_call_error_t *error);
 bool host_send_part(const char *content_type, const void *content, size_t len, host_error_t *error);
 
 // The cases of the contract's `variant work` and `variant event`.

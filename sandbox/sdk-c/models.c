@@ -67,6 +67,23 @@ static bool append_turn(host_prompt_t *prompt, caxton_turn_t turn) {
          set_option(&out->tool_call_id, "tool_call_id", turn.tool_call_id);
 }
 
+// Passes the options at once, so the prompt must be sent next.
+static bool set_options(const caxton_prompt_t *prompt, size_t turns_len) {
+  host_options_t out = {0};
+  while (prompt->images && prompt->images[out.images_len]) out.images_len++;
+  if (out.images_len == 0 && !prompt->tool_choice && !prompt->schema) return true;
+  out.images = caxton_alloc(out.images_len * sizeof *out.images);
+  for (size_t at = 0; at < out.images_len; at++) {
+    out.images[at].turn = (uint32_t)(turns_len - 1);
+    if (!set_text(&out.images[at].url, "images", prompt->images[at])) return false;
+  }
+  if (!set_option(&out.tool_choice, "tool_choice", prompt->tool_choice) ||
+      !set_option(&out.schema, "schema", prompt->schema))
+    return false;
+  host_set_options(&out);
+  return true;
+}
+
 bool caxton_internal_set_prompt(host_prompt_t *out, const caxton_prompt_t *prompt) {
   *out = (host_prompt_t){
       .turns = caxton_alloc((prompt->turns_len + 2) * sizeof *out->turns),
@@ -79,7 +96,8 @@ bool caxton_internal_set_prompt(host_prompt_t *out, const caxton_prompt_t *promp
   if (prompt->user && !append_turn(out, (caxton_turn_t){.role = CAXTON_USER, .text = prompt->user})) return false;
   for (size_t at = 0; at < prompt->turns_len; at++)
     if (!append_turn(out, prompt->turns[at])) return false;
-  return set_text(&out->model, "model", prompt->model) && set_tools(&out->tools, prompt->tools);
+  return set_text(&out->model, "model", prompt->model) && set_tools(&out->tools, prompt->tools) &&
+         set_options(prompt, out->turns_len);
 }
 
 const caxton_completion_t *caxton_internal_take_completion(host_completion_t from) {
@@ -103,6 +121,21 @@ const caxton_completion_t *caxton_complete(caxton_prompt_t prompt) {
   if (!caxton_internal_set_prompt(&out, &prompt)) return caxton_internal_name_error();
   if (!host_complete(&out, &completion, &error)) return caxton_internal_fail_call(error);
   return caxton_internal_take_completion(completion);
+}
+
+const float *caxton_embed(const char *model, const char *text, size_t *len) {
+  host_vector_t vector;
+  host_call_error_t error;
+  uint32_t dimensions = (uint32_t)*len;
+  *len = 0;
+  if (caxton_internal_has_failed()) return NULL;
+  if (!is_text("model", model) || !is_text("text", text)) return caxton_internal_name_error();
+  if (!host_embed(text_of(model), text_of(text), dimensions, &vector, &error)) return caxton_internal_fail_call(error);
+  float *numbers = caxton_alloc(vector.len * sizeof *numbers);
+  memcpy(numbers, vector.ptr, vector.len * sizeof *numbers);
+  free(vector.ptr);
+  *len = vector.len;
+  return numbers;
 }
 
 caxton_stream_t *caxton_stream(caxton_prompt_t prompt) {

@@ -176,6 +176,22 @@ static void completions_follow_their_script_and_prompts_are_recorded(void) {
   assert(sent->has_temperature && sent->temperature == 0.5 && !fake_prompted(1)->has_temperature);
 }
 
+static void options_apply_to_one_prompt_and_a_text_has_a_vector(void) {
+  fake_add_completion("m", (caxton_completion_t){.text = "{}"});
+  fake_add_completion("m", (caxton_completion_t){.text = "b"});
+  const char *images[] = {"data:image/png;base64,AA==", NULL};
+  assert(caxton_complete((caxton_prompt_t){"m", .user = "a", .images = images, .tool_choice = "none", .schema = "{}"}));
+  assert(caxton_complete((caxton_prompt_t){"m", .user = "a"}));
+  const caxton_prompt_t *first = fake_prompted(0), *second = fake_prompted(1);
+  assert(!strcmp(first->images[0], images[0]) && !strcmp(first->tool_choice, "none") && !strcmp(first->schema, "{}"));
+  assert(!second->images && !second->tool_choice && !second->schema);
+  size_t len = 0;
+  assert(fails(caxton_embed("m", "a", &len), "denied"));
+  fake_set_embedding("m", (float[]){1, 0.5}, 2);
+  const float *vector = caxton_embed("m", "a", &len);
+  assert(len == 2 && vector[0] == 1 && vector[1] == 0.5);
+}
+
 static fake_prompt_result_t repeats(const caxton_prompt_t *prompt) {
   if (prompt->turns_len == 0) return (fake_prompt_result_t){.error = {"quota", "0 tokens left"}};
   return (fake_prompt_result_t){.completion.text = prompt->turns[0].text};
@@ -238,6 +254,7 @@ int main(void) {
       registered_tools_are_listed_and_called_and_others_are_denied,
       only_text_blocks_are_joined_and_escapes_are_decoded,
       completions_follow_their_script_and_prompts_are_recorded,
+      options_apply_to_one_prompt_and_a_text_has_a_vector,
       stream_has_the_pieces_and_then_the_completion,
   };
   for (size_t at = 0; at < sizeof tests / sizeof *tests; at++) {

@@ -104,6 +104,8 @@ export interface ToolCall {
 export interface Turn {
   role: 'system' | 'user' | 'assistant' | 'tool';
   text: string;
+  /** Of a `user` turn: URLs such as `data:image/png;base64,…`. */
+  images?: readonly string[];
   /** Of an `assistant` turn. */
   toolCalls?: ToolCall[];
   /** Of a `tool` turn: the call whose result `text` is. */
@@ -118,6 +120,10 @@ export interface PromptOptions {
   /** The default and the maximum is the model's setting. */
   maxTokens?: number;
   temperature?: number;
+  /** `auto`, `none`, `required`, or the name of the tool that the model must request. */
+  toolChoice?: string;
+  /** The JSON Schema of the completion's text. */
+  schema?: object;
 }
 
 export interface Completion {
@@ -146,6 +152,8 @@ export interface Stream extends Iterable<string> {
 export function complete(model: string, prompt: string | readonly Turn[], options?: PromptOptions): Completion;
 /** As `complete`, but gives the text while the model writes it. Reading a piece may throw `ModelError` too. */
 export function stream(model: string, prompt: string | readonly Turn[], options?: PromptOptions): Stream;
+/** A vector for each of 1 to 2,048 texts. Rights and errors are those of `complete`. */
+export function embed(model: string, texts: readonly string[], options?: { dimensions?: number }): number[][];
 
 /**
  * The turn that gives a model the result of its call: the text, or else the structured result as JSON. An error starts

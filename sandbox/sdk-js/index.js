@@ -28,7 +28,7 @@ export { secret, secretPlaceholder, sendPart } from './src/host.js';
 export { fetch } from './src/http.js';
 export { log } from './src/logs.js';
 export { HEALTH_CONTENT_TYPE, Message, Outgoing, subConversation } from './src/messages.js';
-export { complete, runToolCall, stream, toolTurn } from './src/models.js';
+export { complete, embed, runToolCall, stream, toolTurn } from './src/models.js';
 export * as tasks from './src/tasks.js';
 export { decode, encode } from './src/text.js';
 export { callTool, tools } from './src/tools.js';

@@ -17,6 +17,7 @@ mod generated {
             "caxton:agent/http": async | trappable,
             "caxton:agent/models.complete": async | trappable,
             "caxton:agent/models.next-piece": async | trappable,
+            "caxton:agent/models.embed": async | trappable,
             "caxton:agent/parts": async | trappable,
             "caxton:agent/tasks.wait-any": async | trappable,
             default: trappable,
@@ -36,7 +37,9 @@ pub use generated::caxton::agent::authority::Narrowing;
 pub use generated::caxton::agent::calls::CallError;
 pub use generated::caxton::agent::http::{Request as HttpRequest, Response as HttpResponse};
 pub use generated::caxton::agent::log::Level;
-pub use generated::caxton::agent::models::{Completion, Prompt, Role, ToolCall, Turn};
+pub use generated::caxton::agent::models::{
+    Completion, Prompt, PromptOptions, Role, ToolCall, Turn,
+};
 pub use generated::caxton::agent::timers::{Due, Timer};
 pub use generated::caxton::agent::tools::Tool;
 pub use generated::caxton::agent::types::{AgentError, Delivery, Message, Outgoing, Performative};

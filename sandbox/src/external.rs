@@ -9,8 +9,8 @@ use std::time::Duration;
 use wasmtime::Result;
 
 use crate::bindings::{
-    AgentError, CallError, Completion, HttpRequest, HttpResponse, Message, Prompt, Tool, http,
-    models, parts, secrets, tools,
+    AgentError, CallError, Completion, HttpRequest, HttpResponse, Message, Prompt, PromptOptions,
+    Tool, http, models, parts, secrets, tools,
 };
 use crate::draft::{Over, ReactionDraft};
 use crate::fault::Fault;
@@ -31,9 +31,11 @@ pub enum ExternalCall {
     /// [`ExternalEvent::Head`], any [`ExternalEvent::Data`], and [`ExternalEvent::End`]. The request's timeout applies to each.
     FetchStream(HttpRequest),
     /// [`ExternalEvent::Completion`].
-    Complete(Prompt),
+    Complete(Prompt, Option<Box<PromptOptions>>),
     /// Any [`ExternalEvent::Text`], and [`ExternalEvent::Completion`].
-    CompleteStream(Prompt),
+    CompleteStream(Prompt, Option<Box<PromptOptions>>),
+    /// A model, texts and the length of their vectors. [`ExternalEvent::Value`] has all numbers, as little-endian `f32`.
+    Embed(String, Vec<String>, Option<u32>),
     /// A tool with its arguments. [`ExternalEvent::Value`] has its result.
     Tool(String, String),
     /// [`ExternalEvent::Tools`].
@@ -61,7 +63,7 @@ pub enum ExternalEvent {
     Completion(Completion),
     /// The tools that the agent may call.
     Tools(Vec<Tool>),
-    /// The result of a tool, or the value of a secret.
+    /// The result of a tool, embeddings, or the value of a secret.
     Value(Vec<u8>),
     /// The reply to a [`crate::Task::Ask`].
     Reply(Box<Message>),
@@ -127,10 +129,16 @@ impl ExternalCall {
                 let bytes = request.method.len() + request.url.len() + headers + request.body.len();
                 (bytes, request.headers.len())
             }
-            Self::Complete(prompt) | Self::CompleteStream(prompt) => {
+            Self::Complete(prompt, options) | Self::CompleteStream(prompt, options) => {
                 let calls = prompt.turns.iter().map(|turn| turn.tool_calls.len());
                 let items = prompt.turns.len() + prompt.tools.len() + calls.sum::<usize>();
-                (prompt.bytes(), items)
+                let (bytes, images) =
+                    (options.as_ref()).map_or((0, 0), |one| (one.bytes(), one.images.len()));
+                (prompt.bytes() + bytes, items + images)
+            }
+            Self::Embed(model, texts, _) => {
+                let bytes: usize = texts.iter().map(String::len).sum();
+                (model.len() + bytes, texts.len())
             }
             Self::Tool(name, arguments) => (name.len() + arguments.len(), 0),
             Self::ListTools => (0, 0),
@@ -142,7 +150,7 @@ impl ExternalCall {
         };
         if items > ITEMS_MAX {
             return Err(AgentError::Quota(format!(
-                "a call has at most {ITEMS_MAX} headers, or turns, tools and tool calls"
+                "a call has at most {ITEMS_MAX} headers, or texts, or turns, tools, tool calls and images"
             )));
         }
         Ok(Over::check("external_bytes", bytes, limits.external_bytes)?)
@@ -163,6 +171,14 @@ impl Prompt {
         let tools =
             tools.map(|tool| tool.name.len() + tool.description.len() + tool.input_schema.len());
         self.model.len() + turns.chain(tools).sum::<usize>()
+    }
+}
+
+impl PromptOptions {
+    fn bytes(&self) -> usize {
+        let images = self.images.iter().map(|(_, url)| url);
+        let texts = images.chain(&self.tool_choice).chain(&self.schema);
+        texts.map(String::len).sum()
     }
 }
 
@@ -280,7 +296,8 @@ impl http::Host for State {
 
 impl models::Host for State {
     async fn complete(&mut self, prompt: Prompt) -> Result<Result<Completion, models::ModelError>> {
-        Ok(match self.external(ExternalCall::Complete(prompt)).await? {
+        let call = ExternalCall::Complete(prompt, self.prompt_options.take());
+        Ok(match self.external(call).await? {
             ExternalEvent::Completion(completion) => Ok(completion),
             other => Err(other.into_error().into()),
         })
@@ -288,8 +305,8 @@ impl models::Host for State {
 
     fn start(&mut self, prompt: Prompt) -> Result<Result<u32, models::ModelError>> {
         self.charge()?;
-        let begun = self.begin_external(ExternalCall::CompleteStream(prompt));
-        Ok(begun.map_err(Into::into))
+        let call = ExternalCall::CompleteStream(prompt, self.prompt_options.take());
+        Ok(self.begin_external(call).map_err(Into::into))
     }
 
     async fn next_piece(&mut self, id: u32) -> Result<Result<models::Piece, models::ModelError>> {
@@ -305,6 +322,31 @@ impl models::Host for State {
         self.charge()?;
         self.host.end_external(id);
         Ok(())
+    }
+
+    fn set_options(&mut self, options: PromptOptions) -> Result<()> {
+        self.charge()?;
+        self.prompt_options = Some(Box::new(options));
+        Ok(())
+    }
+
+    async fn embed(
+        &mut self,
+        model: String,
+        texts: Vec<String>,
+        dimensions: Option<u32>,
+    ) -> Result<Result<Vec<Vec<f32>>, models::ModelError>> {
+        let (count, call) = (texts.len(), ExternalCall::Embed(model, texts, dimensions));
+        Ok(match self.external(call).await? {
+            ExternalEvent::Value(bytes) => {
+                let (numbers, _) = bytes.as_chunks();
+                let vectors = numbers.chunks((numbers.len() / count.max(1)).max(1));
+                let vector =
+                    |one: &[[u8; 4]]| one.iter().copied().map(f32::from_le_bytes).collect();
+                Ok(vectors.map(vector).collect())
+            }
+            other => Err(other.into_error().into()),
+        })
     }
 }
 

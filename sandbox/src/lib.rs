@@ -58,7 +58,8 @@ mod worker;
 
 pub use bindings::{
     AgentError, CallError, Completion, Delivery, Due, HttpRequest, HttpResponse, Level, Message,
-    Narrowing, Outgoing, Performative, Prompt, Role, SUSPENDED, Timer, Tool, ToolCall, Turn,
+    Narrowing, Outgoing, Performative, Prompt, PromptOptions, Role, SUSPENDED, Timer, Tool,
+    ToolCall, Turn,
 };
 pub use capacity::{Capacity, Needs, Reservation, Room, agents_by_map_count};
 pub use caxton_capabilities::Digest;

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use wasmtime::{ResourceLimiter, Result, Trap, WasmBacktrace};
 
+use crate::PromptOptions;
 use crate::backtrace;
 use crate::bindings::Level;
 use crate::clock::{self, PollClock};
@@ -55,6 +56,8 @@ pub(crate) struct State {
     pub(crate) running: Option<Running>,
     /// Host calls of the reaction.
     pub(crate) calls: u32,
+    /// Those of the next prompt.
+    pub(crate) prompt_options: Option<Box<PromptOptions>>,
     /// Whether the host is in another process.
     pub(crate) is_in_worker: bool,
     /// The reason why the sandbox stopped the program, if it did.
@@ -78,6 +81,7 @@ impl State {
             clock: Arc::new(PollClock::new()),
             running: None,
             calls: 0,
+            prompt_options: None,
             is_in_worker: false,
             stopped_for: None,
             wasi: None,
@@ -91,6 +95,7 @@ impl State {
     /// Starts the clocks for a reaction.
     pub(crate) fn begin(&mut self, now: Instant) {
         self.calls = 0;
+        self.prompt_options = None;
         self.memory.refused = false;
         self.memory.peak = self.memory.now;
         self.deadline = now + self.limits.wall + CORE_WAIT_MAX;

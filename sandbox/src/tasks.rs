@@ -69,9 +69,13 @@ impl tasks::Host for State {
         Ok(match work {
             Work::Fetch(request) => self.begin_external(ExternalCall::Fetch(request)),
             Work::FetchStream(request) => self.begin_external(ExternalCall::FetchStream(request)),
-            Work::Complete(prompt) => self.begin_external(ExternalCall::Complete(prompt)),
+            Work::Complete(prompt) => {
+                let call = ExternalCall::Complete(prompt, self.prompt_options.take());
+                self.begin_external(call)
+            }
             Work::CompleteStream(prompt) => {
-                self.begin_external(ExternalCall::CompleteStream(prompt))
+                let call = ExternalCall::CompleteStream(prompt, self.prompt_options.take());
+                self.begin_external(call)
             }
             Work::CallTool((name, arguments)) => {
                 self.begin_external(ExternalCall::Tool(name, arguments))

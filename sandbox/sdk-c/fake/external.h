@@ -61,6 +61,8 @@ void fake_on_prompt(const char *model, fake_prompt_result_t (*handler)(const cax
 void fake_add_completion(const char *model, caxton_completion_t completion);
 size_t fake_prompted_len(void);
 const caxton_prompt_t *fake_prompted(size_t index);
+// The vector that a model returns for each text from now on.
+void fake_set_embedding(const char *model, const float *vector, size_t len);
 
 // The texts of `caxton_send_part` in the last reaction, also if it failed, and for any sender. A NULL follows
 // the last one.

@@ -11,6 +11,8 @@ typedef struct {
   fake_prompt_result_t (*handler)(const caxton_prompt_t *prompt);
   records_t script;
   size_t used; // Completions of the script.
+  const float *vector;
+  size_t vector_len;
 } model_t;
 
 typedef struct {
@@ -48,6 +50,32 @@ void fake_add_completion(const char *model, caxton_completion_t completion) {
   records_append(&model_named(model)->script, &completion, sizeof completion);
 }
 
+void fake_set_embedding(const char *model, const float *vector, size_t len) {
+  model_named(model)->vector = keep(vector, len * sizeof *vector);
+  model_named(model)->vector_len = len;
+}
+
+bool host_embed(agent_string_t name, agent_string_t text, uint32_t dimensions, host_vector_t *vector,
+                host_call_error_t *error) {
+  (void)text, (void)dimensions;
+  if (!may_call_outside(error)) return false;
+  const char *wanted = keep_string(&name);
+  const model_t *model = table_find(&node.models, wanted) ? model_named(wanted) : NULL;
+  if (!model || model->vector_len == 0)
+    return host_fail_call(error, "denied", keep_format("the test has no embedding of model `%s`", wanted));
+  *vector = (host_vector_t){owned_list(model->vector_len, sizeof(float)), model->vector_len};
+  memcpy(vector->ptr, model->vector, vector->len * sizeof(float));
+  return true;
+}
+
+void host_set_options(const host_options_t *options) {
+  const char **images = keep(NULL, (options->images_len + 1) * sizeof *images);
+  for (size_t at = 0; at < options->images_len; at++) images[at] = keep_string(&options->images[at].url);
+  reaction.calls++;
+  reaction.next_prompt = (caxton_prompt_t){
+      .images = images, .tool_choice = keep_option(&options->tool_choice), .schema = keep_option(&options->schema)};
+}
+
 size_t fake_prompted_len(void) { return node.prompted.len; }
 
 const caxton_prompt_t *fake_prompted(size_t index) { return records_at(node.prompted, index, "prompts"); }
@@ -70,6 +98,8 @@ static caxton_prompt_t keep_prompt(const host_prompt_t *from) {
     tools[at] =
         (caxton_tool_t){keep_string(&tool->name), keep_string(&tool->description), keep_string(&tool->input_schema)};
   }
+  caxton_prompt_t options = reaction.next_prompt;
+  reaction.next_prompt = (caxton_prompt_t){0};
   return (caxton_prompt_t){
       .model = keep_string(&from->model),
       .turns = turns,
@@ -78,6 +108,9 @@ static caxton_prompt_t keep_prompt(const host_prompt_t *from) {
       .max_tokens = from->max_tokens,
       .has_temperature = from->has_temperature,
       .temperature = from->temperature,
+      .images = options.images,
+      .tool_choice = options.tool_choice,
+      .schema = options.schema,
   };
 }
 

@@ -73,6 +73,7 @@ typedef struct {
   const char *divergence; // How the calls differ from those of an earlier reaction to the same message.
   bool has_changed_timers;
   records_t streams, parts, tasks;
+  caxton_prompt_t next_prompt; // Only its options.
   size_t waits;
   const char *stuck; // The error of a wait that would not have ended.
   const char *error;

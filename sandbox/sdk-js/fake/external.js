@@ -104,6 +104,12 @@ export class External {
     return this.#started++;
   }
 
+  /** @type {ExternalHost['embed']} */
+  embed(model, texts) {
+    this.#admit(ModelError);
+    return this.#outside.models.embed(model, texts);
+  }
+
   /** @type {ExternalHost['nextPiece']} */
   nextPiece(id) {
     this.#count();

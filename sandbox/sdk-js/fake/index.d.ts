@@ -74,6 +74,8 @@ export interface Prompt {
   tools: Tool[];
   maxTokens: number | undefined;
   temperature: number | undefined;
+  toolChoice?: string;
+  schema?: object;
 }
 
 /** A text, or the fields of a completion. By default a word is one piece of a stream, and one token. */
@@ -186,6 +188,8 @@ export class Node {
   onTool(name: string, responder: ToolResponder, options?: Partial<Omit<Tool, 'name'>>): void;
   /** Scripts a model; any other is `denied`. The responders answer in order, and the last one repeats. */
   onPrompt(model: string, ...responders: PromptResponder[]): void;
+  /** Gives a model a vector for each text. */
+  onEmbed(model: string, embed: (text: string) => number[]): void;
   /** Resolves the promise with this name in each run, `after` milliseconds from its start. */
   onPromise(name: string, content?: Content, options?: { after?: number }): void;
   /**

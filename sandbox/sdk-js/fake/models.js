@@ -21,15 +21,34 @@ export class Models {
   /** @type {Map<string, (prompt: Prompt) => ScriptedCompletion>} */
   #models = new Map();
   #toolCalls = 0;
+  /** @type {Map<string, (text: string) => number[]>} */
+  embedders = new Map();
 
   /** @param {string} model @param {import('./index.js').PromptResponder[]} responders */
   add(model, responders) {
     this.#models.set(model, script(responders));
   }
 
+  /** @param {string} model @param {string[]} texts */
+  embed(model, texts) {
+    const embed = this.embedders.get(model);
+    if (!embed) throw new ModelError('denied', `model \`${model}\` has no embeddings; \`node.onEmbed\` adds them`);
+    return texts.map((text) => Float32Array.from(embed(text)));
+  }
+
   /** @param {import('../src/models.js').RawPrompt} raw @returns {Answer} */
-  answer(raw) {
+  answer({ options, ...raw }) {
+    /** @type {Prompt} */
     const prompt = { ...raw, tools: raw.tools.map(toolOf) };
+    if (options?.toolChoice !== undefined) prompt.toolChoice = options.toolChoice;
+    if (options?.schema !== undefined) prompt.schema = JSON.parse(options.schema);
+    for (const [index, url] of options?.images ?? []) {
+      const turn = prompt.turns[index];
+      if (turn.role !== 'user' || !/^data:.*?;base64,/.test(url)) {
+        throw new ModelError('invalid', 'an image must be in a turn of the user, as a `data:` URL in base 64');
+      }
+      turn.images = [...(turn.images ?? []), url];
+    }
     this.prompts.push(prompt);
     const respond = this.#models.get(prompt.model);
     if (!respond) throw new ModelError('denied', `model \`${raw.model}\` is not scripted; \`node.onPrompt\` adds it`);

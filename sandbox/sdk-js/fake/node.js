@@ -148,6 +148,11 @@ export class Node {
     this.#outside.models.add(model, responders);
   }
 
+  /** @type {import('./index.js').Node['onEmbed']} */
+  onEmbed(model, embed) {
+    this.#outside.models.embedders.set(model, embed);
+  }
+
   /** @type {import('./index.js').Node['onPromise']} */
   onPromise(name, content = '', options = {}) {
     const { after = 0 } = withOnly(['after'], options);

@@ -78,6 +78,17 @@ function optional(name, call, ForRecord) {
   };
 }
 
+const complete = optional('models', models.complete, ModelError);
+const startStream = optional('models', models.start, ModelError);
+const setOptions = optional('models', models.setOptions);
+const startTask = optional('tasks', tasks.start);
+
+/** Passes the options of a prompt, which is then sent. @param {import('./models.js').RawPrompt} prompt */
+function afterOptions({ options, ...prompt }) {
+  if (options) setOptions(options);
+  return prompt;
+}
+
 /** @type {Record<string, string> | undefined} */
 let environment;
 
@@ -109,14 +120,18 @@ const node = {
     placeholder: called(secrets.placeholder),
     listTools: called(tools.listTools),
     callTool: called(tools.call),
-    complete: optional('models', models.complete, ModelError),
-    start: optional('models', models.start, ModelError),
+    complete: (prompt) => complete(afterOptions(prompt)),
+    start: (prompt) => startStream(afterOptions(prompt)),
+    embed: optional('models', models.embed, ModelError),
     nextPiece: optional('models', models.nextPiece, ModelError),
     close: optional('models', models.close),
     sendPart: optional('parts', parts.sendNow),
   },
   tasks: {
-    start: optional('tasks', tasks.start),
+    start(work) {
+      const isPrompt = work.tag === 'complete' || work.tag === 'complete-stream';
+      return startTask(isPrompt ? { tag: work.tag, val: afterOptions(work.val) } : work);
+    },
     waitAny: optional('tasks', tasks.waitAny),
     cancel: optional('tasks', tasks.cancel),
     promiseUrl: optional('tasks', tasks.promiseUrl),

@@ -78,6 +78,8 @@ declare module 'caxton-models' {
   export const start: import('./host.js').ExternalHost['start'] | undefined;
   export const nextPiece: import('./host.js').ExternalHost['nextPiece'] | undefined;
   export const close: import('./host.js').ExternalHost['close'] | undefined;
+  export const setOptions: ((options: import('./models.js').RawOptions) => void) | undefined;
+  export const embed: import('./host.js').ExternalHost['embed'] | undefined;
 }
 
 declare module 'caxton-parts' {

@@ -62,6 +62,7 @@ import { nameOf, toBytes, toOptions, toText, withOnly } from './text.js';
  * @property {(prompt: import('./models.js').RawPrompt) => number} start
  * @property {(id: number) => import('./models.js').Piece} nextPiece
  * @property {(id: number) => void} close
+ * @property {(model: string, texts: string[], dimensions: number | undefined) => ArrayLike<number>[]} embed
  * @property {(contentType: string, content: Uint8Array) => void} sendPart
  *
  * @typedef {{ tag: 'after-ms' | 'at-ms', val: number }} Due

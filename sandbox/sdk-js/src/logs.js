@@ -178,7 +178,19 @@ function summaryOf(error, charsMax, framesMax) {
   const text = String(error.message).slice(0, charsMax);
   // A class that sets no `name` inherits that of its base class.
   const name = (classes.includes(error.name) && classes[0]) || error.name;
-  return name + (text && `: ${text}`) + (place && ` at ${place}`);
+  return name + (text && `: ${text}${hintFor(text)}`) + (place && ` at ${place}`);
+}
+
+const SUBTLE = /^cannot read property '(digest|sign|verify|(en|de)crypt|(import|generate|derive)Key|deriveBits)' of undefined$/;
+const ABSENT = /^(Buffer|Intl|WebSocket|CompressionStream|setImmediate|require) is not defined$/;
+
+/**
+ * Explains the use of something that programs lack. It cannot throw by itself, because packages test for it.
+ * @param {string} text
+ */
+function hintFor(text) {
+  const absent = SUBTLE.test(text) ? 'crypto.subtle' : ABSENT.exec(text)?.[1];
+  return absent ? ` (the sandbox has no \`${absent}\`: use a package without it, or a remote agent)` : '';
 }
 
 /** The names of an error's class and of its base classes. @param {Error} error */

@@ -3,7 +3,7 @@
 import { Denied, Invalid, NotFound } from './errors.js';
 import { current, currentScope } from './host.js';
 import { nameOf, toText, wellFormed, withOnly } from './text.js';
-import { callTool, rawToolOf } from './tools.js';
+import { callTool, objectText, rawToolOf } from './tools.js';
 
 /**
  * @typedef {import('../index.js').Completion} Completion
@@ -17,17 +17,19 @@ import { callTool, rawToolOf } from './tools.js';
  * @property {import('./tools.js').RawTool[]} tools
  * @property {number | undefined} maxTokens
  * @property {number | undefined} temperature
+ * @property {RawOptions} [options] Not a field of the contract's prompt: `setOptions` passes them.
  *
+ * @typedef {{ images: [number, string][], toolChoice: string | undefined, schema: string | undefined }} RawOptions
  * @typedef {Omit<Completion, 'turn'>} RawCompletion
  * @typedef {{ tag: 'text', val: string } | { tag: 'done', val: RawCompletion }} Piece
  */
 
-const OPTIONS = ['system', 'tools', 'maxTokens', 'temperature'];
+const OPTIONS = ['system', 'tools', 'maxTokens', 'temperature', 'toolChoice', 'schema'];
 const ROLES = ['system', 'user', 'assistant', 'tool'];
-const TURN_FIELDS = ['role', 'text', 'toolCalls', 'toolCallId'];
+const TURN_FIELDS = ['role', 'text', 'images', 'toolCalls', 'toolCallId'];
 
-/** The contract's limit for `max-tokens`. */
-const TOKENS_MAX = 2 ** 32 - 1;
+/** The contract's limit for `max-tokens` and `dimensions`. */
+const COUNT_MAX = 2 ** 32 - 1;
 
 /** @type {typeof import('../index.js').complete} */
 export const complete = (model, prompt, options) =>
@@ -35,6 +37,14 @@ export const complete = (model, prompt, options) =>
 
 /** @type {typeof import('../index.js').stream} */
 export const stream = (model, prompt, options) => new Stream(promptOf(model, prompt, options));
+
+/** @type {typeof import('../index.js').embed} */
+export function embed(model, texts, options = {}) {
+  const { dimensions } = withOnly(['dimensions'], options);
+  checkCount(dimensions, 'dimensions');
+  const vectors = current().external.embed(toText(model, 'model'), textsOf(texts, 'texts'), dimensions);
+  return Array.from(vectors, (vector) => Array.from(vector));
+}
 
 class Stream {
   #scope = currentScope();
@@ -123,23 +133,47 @@ export function completionOf({ text, toolCalls, stopReason, inputTokens, outputT
  * @returns {RawPrompt}
  */
 export function promptOf(model, prompt, options = {}) {
-  const { system, tools = [], maxTokens, temperature } = withOnly(OPTIONS, options);
-  if (maxTokens !== undefined && !(Number.isInteger(maxTokens) && maxTokens >= 1 && maxTokens <= TOKENS_MAX)) {
-    throw new RangeError(`maxTokens: expected a whole number from 1 to ${TOKENS_MAX}, not ${maxTokens}`);
-  }
+  const { system, tools = [], maxTokens, temperature, toolChoice, schema } = withOnly(OPTIONS, options);
+  checkCount(maxTokens, 'maxTokens');
   if (temperature !== undefined && !Number.isFinite(temperature)) {
     throw new RangeError(`temperature: expected a finite number, not ${temperature}`);
   }
   /** @type {Turn[]} */
   const turns = typeof prompt === 'string' ? [{ role: 'user', text: prompt }] : listOf(prompt, 'prompt');
   if (system !== undefined) turns.unshift({ role: 'system', text: system });
-  return {
+  /** @type {RawPrompt} */
+  const raw = {
     model: toText(model, 'model'),
     turns: turns.map(rawTurnOf),
     tools: listOf(tools, 'tools').map(rawToolOf),
     maxTokens,
     temperature,
   };
+  /** @type {RawOptions['images']} */
+  const images = [];
+  for (const [index, turn] of turns.entries()) {
+    for (const url of textsOf(turn.images ?? [], 'images')) images.push([index, url]);
+  }
+  if (images.length > 0 || toolChoice !== undefined || schema !== undefined) {
+    raw.options = {
+      images,
+      toolChoice: toolChoice === undefined ? undefined : toText(toolChoice, 'toolChoice'),
+      schema: schema === undefined ? undefined : objectText(schema, 'schema'),
+    };
+  }
+  return raw;
+}
+
+/** @param {number | undefined} count @param {string} name */
+function checkCount(count, name) {
+  if (count === undefined || (Number.isInteger(count) && count >= 1 && count <= COUNT_MAX)) return;
+  throw new RangeError(`${name}: expected a whole number from 1 to ${COUNT_MAX}, not ${count}`);
+}
+
+/** @param {readonly string[]} texts @param {string} name */
+function textsOf(texts, name) {
+  if (!Array.isArray(texts)) throw new TypeError(`${name}: expected an array, not ${nameOf(texts)}`);
+  return Array.from(texts, (text) => toText(typeof text === 'string' ? wellFormed(text) : text, name));
 }
 
 /** @param {Turn} turn */

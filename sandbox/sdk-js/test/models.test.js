@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 
 import { Denied, Failed, Invalid, ModelError } from 'caxton';
-import { callTool, complete, runToolCall, sendPart, stream, toolTurn, tools } from 'caxton';
+import { callTool, complete, embed, runToolCall, sendPart, stream, toolTurn, tools } from 'caxton';
 import { Node, message } from 'caxton/fake';
 
 const SCHEMA = { type: 'object', required: ['item'] };
@@ -193,4 +193,25 @@ test('parts reach only an operator, and stand if the stream fails', () => {
   );
   assert.throws(() => node.deliver(() => void complete('chat', ''), message()), { kind: 'busy' });
   assert.throws(() => node.deliver(() => sendPart('', { contentType: 'text' }), message()), Invalid);
+});
+
+test('prompt has its images, choice and schema, and a URL of an image is refused', () => {
+  const [node, images] = [new Node(), ['data:image/png;base64,AA==']];
+  node.onPrompt('chat', '{}');
+  node.deliver(() => {
+    complete('chat', [{ role: 'user', text: 'a', images }], { system: 's', toolChoice: 'none', schema: SCHEMA });
+    const linked = () => complete('chat', [{ role: 'user', text: 'a', images: ['https://example.test/a.png'] }]);
+    assert.throws(linked, { kind: 'invalid' });
+  }, message());
+  const [{ turns, toolChoice, schema }] = node.prompted;
+  assert.deepEqual([turns[1].images, toolChoice, schema], [images, 'none', SCHEMA]);
+});
+
+test('each text gets its vector', () => {
+  const node = new Node();
+  node.onEmbed('small', (text) => [text.length, 0.5]);
+  node.deliver(() => {
+    assert.deepEqual(embed('small', ['a', 'bc']).flat(), [1, 0.5, 2, 0.5]);
+    assert.throws(() => embed('other', ['a']), { kind: 'denied' });
+  }, message());
 });

@@ -20,6 +20,7 @@ from caxton import (
     Turn,
     call_tool,
     complete,
+    embed,
     run_tool_call,
     send_part,
     stream,
@@ -219,3 +220,26 @@ def test_parts_reach_only_an_operator_and_stand_if_the_stream_fails() -> None:
         in_reaction(node, lambda: complete("chat", ""))
     with pytest.raises(Invalid):
         in_reaction(node, lambda: send_part("", content_type="text"))
+
+
+def test_prompt_has_its_images_choice_and_schema_and_a_url_of_an_image_is_refused() -> None:
+    node, turn = Node(), Turn("user", "a", images=["data:image/png;base64,AA=="])
+    node.on_prompt("chat", "{}")
+    in_reaction(node, lambda: complete("chat", [turn], tool_choice="none", schema=SCHEMA))
+    (prompt,) = node.prompted
+    assert (prompt.turns, prompt.tool_choice, prompt.schema) == ([turn], "none", SCHEMA)
+    assert Turn(**json.loads(json.dumps(asdict(turn)))) == turn
+
+    def linked() -> None:
+        with pytest.raises(ModelError, match="base 64"):
+            complete("chat", [Turn("user", "a", images=["https://example.test/a.png"])])
+
+    in_reaction(node, linked)
+
+
+def test_each_text_gets_its_vector() -> None:
+    node = Node()
+    node.on_embed("small", lambda text: [len(text), 0.5])
+    assert in_reaction(node, lambda: embed("small", ["a", "bc"])) == [[1, 0.5], [2, 0.5]]
+    with pytest.raises(TypeError, match="not one text"):
+        in_reaction(node, lambda: embed("small", "a"))

@@ -170,7 +170,7 @@ def test_host_carries_the_events_of_streams(node: Node) -> None:
         return [current().tasks.wait_any([task_id])[1][0] for _ in range(3)]
 
     node.on_prompt("chat", "a b", completion("a", ModelError("busy")))
-    prompt = prompt_of("chat", [Turn("user", "hi")], (), None, None)
+    prompt = prompt_of("chat", [Turn("user", "hi")], (), (None, None), None, None)
     request = request_of(API, None, None, None, None, None, True)
     assert run(node, lambda: cases(("complete-stream", prompt))) == ["text", "text", "completion"]
     assert run(node, lambda: cases(("complete-stream", prompt))) == ["text", "failed", "failed"]

@@ -106,7 +106,7 @@ pub use host::external::External;
 pub use host::{Context, Host, Kv};
 pub use http::{Request, Response};
 pub use migration::MIGRATE_CONTENT_TYPE;
-pub use models::{Completion, Piece, Prompt, Role, Stream, ToolCall, Turn};
+pub use models::{Completion, Piece, Prompt, PromptOptions, Role, Stream, ToolCall, Turn};
 pub use tools::{Tool, ToolResult};
 
 /// The content type of health probes. The SDK answers them before the agent is called.

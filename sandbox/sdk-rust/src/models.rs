@@ -5,7 +5,9 @@
 
 #[cfg(target_arch = "wasm32")]
 use crate::External as _;
-pub use crate::host::external::models::{Completion, Piece, Prompt, Role, ToolCall, Turn};
+pub use crate::host::external::models::{
+    Completion, Piece, Prompt, PromptOptions, Role, ToolCall, Turn,
+};
 use crate::{CallError, Context, Tool};
 
 impl Context {
@@ -15,6 +17,33 @@ impl Context {
     /// See [`CallError`]. `quota` if a budget is used up.
     pub fn complete(&self, prompt: &Prompt) -> Result<Completion, CallError> {
         self.external().complete(prompt)
+    }
+
+    /// Sets the options of the next prompt, also if that is a stream or a task.
+    ///
+    /// ```
+    /// # use caxton_sdk::{Context, Error, Prompt, PromptOptions};
+    /// # fn answer(ctx: &Context, photo: &str) -> Result<(), Error> {
+    /// let options = PromptOptions::default().image(0, photo).schema(r#"{"type": "object"}"#);
+    /// let json = ctx.with_options(&options).complete(&Prompt::new("default").user("What is this?"))?.text;
+    /// # Ok(()) }
+    /// ```
+    pub fn with_options(&self, options: &PromptOptions) -> &Self {
+        self.external().set_options(options);
+        self
+    }
+
+    /// A vector for each of 1 to 2,048 texts. Without `dimensions` it has the model's own length.
+    ///
+    /// # Errors
+    /// As for [`Context::complete`].
+    pub fn embed(
+        &self,
+        model: &str,
+        texts: &[String],
+        dimensions: Option<u32>,
+    ) -> Result<Vec<Vec<f32>>, CallError> {
+        self.external().embed(model, texts, dimensions)
     }
 
     /// [`Context::complete`] whose text arrives in pieces.
@@ -171,6 +200,39 @@ impl Prompt {
     #[must_use]
     pub fn temperature(mut self, temperature: f64) -> Self {
         self.temperature = Some(temperature);
+        self
+    }
+}
+
+impl Default for PromptOptions {
+    fn default() -> Self {
+        Self {
+            images: Vec::new(),
+            tool_choice: None,
+            schema: None,
+        }
+    }
+}
+
+impl PromptOptions {
+    /// Adds an image to the `user` turn with this index, as a URL such as `data:image/png;base64,…`.
+    #[must_use]
+    pub fn image(mut self, turn: u32, url: impl Into<String>) -> Self {
+        self.images.push((turn, url.into()));
+        self
+    }
+
+    /// `auto`, `none`, `required`, or the name of the tool that the model must request.
+    #[must_use]
+    pub fn tool_choice(mut self, choice: &str) -> Self {
+        self.tool_choice = Some(choice.to_owned());
+        self
+    }
+
+    /// Asks for a text that matches this JSON Schema.
+    #[must_use]
+    pub fn schema(mut self, schema: impl Into<String>) -> Self {
+        self.schema = Some(schema.into());
         self
     }
 }

@@ -15,7 +15,8 @@ use super::wire::{Wire, wire_as, wire_enum, wire_struct};
 use crate::{
     AgentError, CallError, Completion, Delivery, Due, ExternalCall, ExternalEvent, Fault,
     HttpRequest, HttpResponse, LIMITS, Level, Limits, Message, Narrowing, NewTimer, Outgoing,
-    Performative, ProgramClock, Prompt, Role, Task, Timer, Tool, ToolCall, Turn, Usage,
+    Performative, ProgramClock, Prompt, PromptOptions, Role, Task, Timer, Tool, ToolCall, Turn,
+    Usage,
 };
 
 /// Whether Landlock is enforced, or why the worker cannot run.
@@ -129,6 +130,7 @@ wire_struct! {
     ToolCall { id, name, arguments }
     Turn { role, text, tool_calls, tool_call_id }
     Prompt { model, turns, tools, max_tokens, temperature }
+    PromptOptions { images, tool_choice, schema }
     Completion { text, tool_calls, stop_reason, input_tokens, output_tokens }
     Answer { result, is_alive, recycle, usage }
     Usage { cpu, wall, host_calls, memory_peak, memory }
@@ -155,8 +157,8 @@ wire_enum!(Call {
 wire_enum!(Task { 0 Ask(request), 1 Sleep(due), 2 Promise(name), });
 wire_enum!(ProgramClock { 0 Wall, 1 Monotonic, });
 wire_enum!(ExternalCall {
-    0 Fetch(request), 1 FetchStream(request), 2 Complete(prompt), 3 CompleteStream(prompt), 4 Tool(name, arguments),
-    5 ListTools, 6 Secret(name), 7 Part(content_type, content),
+    0 Fetch(request), 1 FetchStream(request), 2 Complete(prompt, options), 3 CompleteStream(prompt, options),
+    4 Tool(name, arguments), 5 ListTools, 6 Secret(name), 7 Part(content_type, content), 8 Embed(model, texts, dimensions),
 });
 wire_enum!(ExternalEvent {
     0 Head(head), 1 Data(bytes), 2 Text(text), 3 End, 4 Response(response), 5 Completion(completion), 6 Tools(tools),

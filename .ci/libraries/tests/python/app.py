@@ -4,6 +4,7 @@ import asyncio
 import inspect
 import json
 import socket
+import threading
 import urllib.request
 from pathlib import Path
 
@@ -28,6 +29,13 @@ def echoed(base, _):
         json.load(urllib.request.urlopen(urllib.request.Request(url, '"ä"'.encode(), headers))),
     ]
     return {(one["method"], one["query"], one["headers"]["x-test"], one["body"]) for one in responses}
+
+
+async def own_sdk(_, text):
+    turns = [caxton.Turn("user", text, images=["data:image/png;base64,AA=="])]
+    options = {"schema": {"type": "object"}, "tool_choice": "none"}
+    answers = [caxton.complete("default", turns, **options), await tasks.complete("default", turns, **options)]
+    return [json.loads(one.text)["item"] for one in answers], [one[0] for one in caxton.embed("default", ["a", "bc"])]
 
 
 def statuses(base, _):
@@ -120,6 +128,7 @@ CASES = {
     },
     "model": complete,
     "own": own,
+    "own-sdk": own_sdk,
     "model-stream": stream,
     "model-async": complete_async,
     "model-async-stream": stream_async,
@@ -127,6 +136,7 @@ CASES = {
     "denied": lambda *_: httpx.get("https://example.invalid/"),
     "stuck": lambda *_: asyncio.Event().wait(),
     "socket": lambda base, _: socket.create_connection(("127.0.0.1", httpx.URL(base).port)),
+    "thread": lambda *_: threading.Thread(target=print).start(),
     "private": lambda *_: Path("private.txt").read_text(),
 }
 

@@ -3,7 +3,7 @@
 import { createOpenAI, openai as aiOpenai } from '@ai-sdk/openai';
 import Anthropic from '@anthropic-ai/sdk';
 import { Output, embed, generateText, stepCountIs, streamText, tool } from 'ai';
-import { type Message, secretPlaceholder, sendPart, tasks } from 'caxton';
+import { type Message, complete as completeOwn, embed as embedOwn, secretPlaceholder, sendPart, tasks } from 'caxton';
 import OpenAI from 'openai';
 import { z } from 'zod';
 
@@ -61,6 +61,12 @@ const OWN_CASES: typeof CASES = {
     const { data } = await ownOpenai.embeddings.create({ model: 'mock', input: ['a', 'bc'] });
     const { embedding } = await embed({ model: aiOpenai.embedding('mock'), value: 'def' });
     return [...data.map((item) => item.embedding[0]), ...embedding].join();
+  },
+  async 'own-sdk'(_, text) {
+    const turns = [{ role: 'user' as const, text, images: ['data:image/png;base64,AA=='] }];
+    const options = { schema: { type: 'object' }, toolChoice: 'none' };
+    const texts = [completeOwn('default', turns, options).text, (await tasks.complete('default', turns, options)).text];
+    return [...texts.map((one) => JSON.parse(one).item), ...embedOwn('default', ['a', 'bc']).map(([one]) => one)].join();
   },
   'own-missing': (_, name) =>
     ownAnthropic.messages
@@ -125,6 +131,7 @@ const CASES: Record<string, (base: string, name: string) => Promise<unknown>> = 
     const number = Math.random();
     return user.address + number;
   },
+  subtle: () => crypto.subtle.digest('SHA-256', new Uint8Array()),
   stuck: () => new Promise(() => {}),
 };
 

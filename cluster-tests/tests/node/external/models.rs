@@ -66,6 +66,58 @@ async fn model_is_called_with_a_key_that_the_program_cannot_use() -> Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn options_reach_the_provider_with_the_next_prompt_only() -> Result<()> {
+    let site = with_model("", "").await?;
+    let options = r#"model-options none data:image/png;base64,AA== {"required":["item"]}"#;
+    for call in ["model default a", "start model-stream default a\nall"] {
+        site.expect("one", &format!("{options}\n{call}"), "(end")
+            .await?;
+        let body = site.server.last()?.body;
+        contains(&body, r#""url":"data:image/png;base64,AA==""#)?;
+        contains(&body, r#""schema":{"required":["item"]}"#)?;
+    }
+    site.expect("one", &format!("{options}\ntools"), "").await?;
+    for script in [String::new(), format!("{options}\nmodel default a\n")] {
+        site.expect("one", &format!("{script}model default b"), "answer is b")
+            .await?;
+        assert!(!site.server.last()?.body.contains("schema"));
+    }
+    for (options, error) in [
+        (
+            "auto https://example.test/a.png {}",
+            "an image must be in the request",
+        ),
+        ("auto data:image/png;base64,AA== []", "is not a JSON object"),
+        (
+            "required data:image/png;base64,AA== {}",
+            "needs that tool in the prompt",
+        ),
+    ] {
+        let script = format!("model-options {options}\nmodel default a");
+        site.expect("one", &script, error).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn embeddings_have_the_order_of_their_texts_and_need_the_right() -> Result<()> {
+    let site = with_model("", "").await?;
+    site.sh("caxton model add other --provider openai --url URL")?;
+    for (script, output) in [
+        ("embed default a b", "[1000, 500] [250, -4000]"),
+        ("embed default a", "has not returned a vector for each text"),
+        (
+            "embed default",
+            "error invalid: embeddings need 1 to 2048 texts",
+        ),
+        ("embed other a b", "error denied"),
+    ] {
+        site.expect("one", script, output).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn budgets_count_for_agent_and_tenant_and_outlast_a_restart() -> Result<()> {
     let site = with_model("", "--agent-calls 2 --tenant-tokens 47").await?;
     site.expect(

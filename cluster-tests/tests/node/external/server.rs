@@ -232,6 +232,10 @@ async fn serve(mut stream: BufReader<TcpStream>, state: watch::Sender<State>) ->
                 .unwrap_or_default(),
         ),
         "/v1/chat/completions" => complete(&request)?,
+        "/v1/embeddings" => document(
+            200,
+            &json!({ "data": [{ "index": 1, "embedding": [0.25, -4] }, { "index": 0, "embedding": [1, 0.5] }] }),
+        ),
         // `shop client:client-secret-1`, encoded as a form and in base 64.
         "/oauth/token"
             if request.header("authorization") == "Basic c2hvcCtjbGllbnQ6Y2xpZW50LXNlY3JldC0x" =>

@@ -12,6 +12,9 @@ use crate::{
     failure::{CallFailure, FailureKind},
 };
 
+/// As OpenAI has it.
+const TEXTS_MAX: usize = 2_048;
+
 /// One vector for each text, in their order.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Embeddings {
@@ -52,6 +55,10 @@ impl Model {
         idempotency_key: &str,
         (traffic, bytes_max): (&Arc<Traffic>, usize),
     ) -> Result<Embeddings, CallFailure> {
+        if !(1..=TEXTS_MAX).contains(&texts.len()) {
+            let reason = format!("embeddings need 1 to {TEXTS_MAX} texts");
+            return Err(FailureKind::Invalid.because(reason));
+        }
         let mut body = Map::from_iter([
             ("model".to_owned(), Value::from(&*self.name)),
             ("input".to_owned(), texts.into()),
@@ -100,7 +107,11 @@ impl Model {
             .map(|item| item.embedding)
             .chain(document.embeddings)
             .collect();
-        if vectors.len() != texts.len() {
+        let length = vectors.first().map_or(0, Vec::len);
+        if vectors.len() != texts.len()
+            || length == 0
+            || vectors.iter().any(|one| one.len() != length)
+        {
             return Err(FailureKind::Failed
                 .because("the model's server has not returned a vector for each text"));
         }

@@ -61,6 +61,19 @@ pub struct Image {
 }
 
 impl Image {
+    /// # Errors
+    /// The URL does not contain the image.
+    pub fn from_data_url(url: &str) -> Result<Self, &'static str> {
+        let inline = url
+            .strip_prefix("data:")
+            .and_then(|rest| rest.split_once(";base64,"));
+        let (media_type, base64) = inline.ok_or("an image must be in the request, in base 64: the provider must not fetch a URL for a program")?;
+        Ok(Self {
+            media_type: media_type.to_owned(),
+            base64: base64.to_owned(),
+        })
+    }
+
     pub(super) fn data_url(&self) -> String {
         format!("data:{};base64,{}", self.media_type, self.base64)
     }

@@ -7,18 +7,11 @@ use serde_json::{Value, json};
 use super::{ResponseWriter, Work, fields};
 use crate::json::field;
 
-/// As OpenAI has it.
-const TEXTS_MAX: usize = 2_048;
-
 pub(super) fn work(body: &Value) -> Result<Work, String> {
     fields::refuse_others(body, "model input dimensions encoding_format")?;
-    let texts = field(body, "/input")
-        .and_then(fields::texts)
-        .filter(|texts| (1..=TEXTS_MAX).contains(&texts.len()));
+    let texts = field(body, "/input").and_then(fields::texts);
     Ok(Work::Embed {
-        texts: texts.ok_or_else(|| {
-            format!("`input` must have 1 to {TEXTS_MAX} texts; tokens are not supported")
-        })?,
+        texts: texts.ok_or("`input` must have texts; tokens are not supported")?,
         dimensions: fields::typed(body, "/dimensions", Value::as_u64)?,
     })
 }

@@ -112,13 +112,17 @@ pub(super) fn add_part(turn: &mut Turn, part: &Value) -> Result<(), String> {
     match text(part, "/type") {
         "text" | "input_text" | "output_text" => add_text(turn, text(part, "/text")),
         "refusal" => add_text(turn, text(part, "/refusal")),
-        "image_url" => turn.images.push(image(text(part, "/image_url/url"))?),
-        "input_image" => turn.images.push(image(text(part, "/image_url"))?),
+        "image_url" => turn
+            .images
+            .push(Image::from_data_url(text(part, "/image_url/url"))?),
+        "input_image" => turn
+            .images
+            .push(Image::from_data_url(text(part, "/image_url"))?),
         "image" if text(part, "/source/type") == "base64" => turn.images.push(Image {
             media_type: own("/source/media_type"),
             base64: own("/source/data"),
         }),
-        "image" => turn.images.push(image("")?),
+        "image" => turn.images.push(Image::from_data_url("")?),
         other => return Err(unsupported("contents of the type", other)),
     }
     Ok(())
@@ -130,17 +134,6 @@ pub(super) fn add_text(turn: &mut Turn, text: &str) {
         turn.text.push('\n');
     }
     turn.text += text;
-}
-
-fn image(url: &str) -> Result<Image, String> {
-    let inline = url
-        .strip_prefix("data:")
-        .and_then(|rest| rest.split_once(";base64,"));
-    let (media_type, base64) = inline.ok_or("an image must be in the request, in base 64: the provider must not fetch a URL for a program")?;
-    Ok(Image {
-        media_type: media_type.to_owned(),
-        base64: base64.to_owned(),
-    })
 }
 
 /// A tool whose `kind` is that of a function.

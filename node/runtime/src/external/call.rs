@@ -288,8 +288,15 @@ impl Call<'_> {
                 }
                 ExternalCall::Fetch(request) => self.fetch(request).await,
                 ExternalCall::FetchStream(request) => self.fetch_stream(request).await,
-                ExternalCall::Complete(prompt) => Box::pin(self.complete(prompt, false)).await,
-                ExternalCall::CompleteStream(prompt) => Box::pin(self.complete(prompt, true)).await,
+                ExternalCall::Complete(prompt, options) => {
+                    Box::pin(self.complete(prompt, options, false)).await
+                }
+                ExternalCall::CompleteStream(prompt, options) => {
+                    Box::pin(self.complete(prompt, options, true)).await
+                }
+                ExternalCall::Embed(model, texts, dimensions) => {
+                    Box::pin(self.embed_texts(&model, &texts, dimensions)).await
+                }
                 ExternalCall::Tool(name, arguments) => {
                     Box::pin(self.call_tool(&name, &arguments)).await
                 }

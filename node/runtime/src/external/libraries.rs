@@ -14,11 +14,8 @@ use tokio::sync::mpsc;
 
 use super::{
     call::{Call, Caller, Position, with_retries},
-    models::{Output, tokens_of},
+    models::{IMAGE_TOKENS, Output, tokens_of},
 };
-
-/// What an image counts for until the provider has reported its figures: about that of a megapixel.
-const IMAGE_TOKENS: u64 = 1_600;
 
 /// The request, if a call is one of a library to the node's models.
 pub(super) fn library_request(call: &ExternalCall) -> Option<&HttpRequest> {

@@ -10,6 +10,7 @@
 //!     authorize, secrets    its rights, and the secrets that it uses; both write audit events
 //!     http, models, tools   what each kind adds; `caxton_egress` speaks their protocols
 //!     libraries             HTTP requests of providers' libraries, which are calls of models
+//!     prompts               the same calls through the contract's own interface
 //!   record       its hop in the trace, and its metrics
 //! service      what all calls of a node share
 //!   values       values of secrets: unsealed or read from files, and cached
@@ -29,6 +30,7 @@ mod journaled;
 mod libraries;
 mod models;
 mod open_calls;
+mod prompts;
 mod record;
 mod retries;
 mod run_budget;

@@ -9,11 +9,8 @@ use caxton_access::{
 use caxton_capabilities::{Action, Address, CallFacts, ExternalKind, Name, PolicyAction};
 use caxton_egress::{
     CallFailure, Destination, FailureKind, Masker, SecretValue,
-    models::{self, Embeddings, Model, Options, Role, ToolCall, Turn},
-    tools::Description,
+    models::{self, Embeddings, Model},
 };
-use caxton_sandbox::{self as sandbox, ExternalEvent};
-use serde_json::json;
 use tokio::time::timeout;
 
 use super::{
@@ -26,6 +23,9 @@ use super::{
 pub(super) fn tokens_of(bytes: usize) -> u64 {
     bytes.div_ceil(4) as u64
 }
+
+/// What an image counts for until the provider has reported its figures: about that of a megapixel.
+pub(super) const IMAGE_TOKENS: u64 = 1_600;
 
 /// A model that one call may use, by the access state of its start.
 pub(super) struct PermittedModel {
@@ -44,23 +44,6 @@ pub(super) trait Output: Send {
     }
 
     fn pass_on(&mut self, text: String) -> impl Future<Output = Result<(), CallFailure>> + Send;
-}
-
-/// The output for the contract's own interface.
-struct TextEvents<'a> {
-    call: &'a Call<'a>,
-    is_streamed: bool,
-}
-
-impl Output for TextEvents<'_> {
-    fn is_streamed(&self) -> bool {
-        self.is_streamed
-    }
-
-    async fn pass_on(&mut self, text: String) -> Result<(), CallFailure> {
-        self.call.emit(ExternalEvent::Text(text)).await;
-        Ok(())
-    }
 }
 
 impl Call<'_> {
@@ -310,111 +293,4 @@ impl Call<'_> {
         self.record.set_tokens(name.to_string(), input, 0);
         Ok(embeddings)
     }
-
-    pub(super) async fn complete(
-        &self,
-        prompt: sandbox::Prompt,
-        is_streamed: bool,
-    ) -> Result<ExternalEvent, CallFailure> {
-        let (model, estimate) = (
-            self.permit_model(&prompt.model, || shown(&prompt))?,
-            tokens_of(prompt.bytes()),
-        );
-        let mut output = TextEvents {
-            call: self,
-            is_streamed,
-        };
-        let completion = self
-            .generate(&model, converted(prompt)?, estimate, &mut output)
-            .await?;
-        let (input_tokens, output_tokens) = completion.tokens();
-        let call = |ToolCall {
-                        id,
-                        name,
-                        arguments,
-                    }| sandbox::ToolCall {
-            id,
-            name,
-            arguments,
-        };
-        Ok(ExternalEvent::Completion(sandbox::Completion {
-            text: completion.text,
-            tool_calls: completion.tool_calls.into_iter().map(call).collect(),
-            stop_reason: completion.stop_reason,
-            input_tokens,
-            output_tokens,
-        }))
-    }
-}
-
-fn shown(prompt: &sandbox::Prompt) -> ShownCall {
-    let turns = prompt.turns.iter().map(|turn| {
-        let calls: Vec<_> = turn.tool_calls.iter().map(|call| [&call.id, &call.name, &call.arguments]).collect();
-        let role = ["system", "user", "assistant", "tool"].get(turn.role as usize);
-        json!({ "role": role, "text": turn.text, "tool_calls": calls, "tool_call_id": turn.tool_call_id })
-    });
-    let tools: Vec<_> = prompt
-        .tools
-        .iter()
-        .map(|tool| [&tool.name, &tool.description, &tool.input_schema])
-        .collect();
-    let whole = json!({ "turns": Vec::from_iter(turns), "tools": tools, "max_tokens": prompt.max_tokens, "temperature": prompt.temperature });
-    (
-        format!("model {}", prompt.model),
-        format!("{whole:#}").into_bytes(),
-    )
-}
-
-fn converted(prompt: sandbox::Prompt) -> Result<models::Prompt, CallFailure> {
-    let turn = |turn: sandbox::Turn| Turn {
-        role: match turn.role {
-            sandbox::Role::System => Role::System,
-            sandbox::Role::User => Role::User,
-            sandbox::Role::Assistant => Role::Assistant,
-            sandbox::Role::Tool => Role::Tool,
-        },
-        text: turn.text,
-        images: Vec::new(),
-        tool_calls: (turn.tool_calls.into_iter())
-            .map(
-                |sandbox::ToolCall {
-                     id,
-                     name,
-                     arguments,
-                 }| ToolCall {
-                    id,
-                    name,
-                    arguments,
-                },
-            )
-            .collect(),
-        tool_call_id: turn.tool_call_id,
-    };
-    let tool = |sandbox::Tool {
-                    name,
-                    description,
-                    input_schema,
-                }| {
-        let invalid = |error| {
-            FailureKind::Invalid
-                .because(format!("the schema of tool `{name}` is not JSON: {error}"))
-        };
-        let input_schema = serde_json::from_str(&input_schema).map_err(invalid)?;
-        Ok(Description {
-            name,
-            description,
-            input_schema,
-        })
-    };
-    Ok(models::Prompt {
-        turns: prompt.turns.into_iter().map(turn).collect(),
-        tools: prompt
-            .tools
-            .into_iter()
-            .map(tool)
-            .collect::<Result<_, CallFailure>>()?,
-        tokens_max: prompt.max_tokens.map_or(u64::MAX, u64::from),
-        temperature: prompt.temperature,
-        options: Options::default(),
-    })
 }

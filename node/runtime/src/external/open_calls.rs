@@ -315,9 +315,10 @@ fn target(call: &ExternalCall) -> Digest {
             let url = request.url.split(['?', '#']).next().unwrap_or_default();
             format!("http {} {url}", request.method)
         }
-        ExternalCall::Complete(prompt) | ExternalCall::CompleteStream(prompt) => {
+        ExternalCall::Complete(prompt, _) | ExternalCall::CompleteStream(prompt, _) => {
             format!("model {}", prompt.model)
         }
+        ExternalCall::Embed(model, ..) => format!("embeddings {model}"),
         ExternalCall::Tool(name, _) => format!("tool {name}"),
         ExternalCall::ListTools | ExternalCall::Secret(_) | ExternalCall::Part(..) => String::new(),
     };

@@ -128,9 +128,10 @@ impl<'a> Record<'a> {
         let (kind, target) = match call {
             _ if library_request(call).is_some() => ("model", "(invalid request)"),
             ExternalCall::Fetch(_) | ExternalCall::FetchStream(_) => (HTTP, "(invalid request)"),
-            ExternalCall::Complete(prompt) | ExternalCall::CompleteStream(prompt) => {
+            ExternalCall::Complete(prompt, _) | ExternalCall::CompleteStream(prompt, _) => {
                 ("model", prompt.model.as_str())
             }
+            ExternalCall::Embed(model, ..) => ("model", model.as_str()),
             ExternalCall::Tool(name, _) => ("tool", name.as_str()),
             ExternalCall::ListTools => ("tool", "(list)"),
             ExternalCall::Secret(name) => ("secret", name.as_str()),

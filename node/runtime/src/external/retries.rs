@@ -21,7 +21,9 @@ impl Retries {
     pub(super) fn of(call: &ExternalCall, limits: &Limits) -> Self {
         let max = match call {
             _ if library_request(call).is_some() => limits.model_retries,
-            ExternalCall::Complete(_) | ExternalCall::CompleteStream(_) => limits.model_retries,
+            ExternalCall::Complete(..)
+            | ExternalCall::CompleteStream(..)
+            | ExternalCall::Embed(..) => limits.model_retries,
             ExternalCall::Fetch(_) | ExternalCall::FetchStream(_) | ExternalCall::Tool(..) => {
                 limits.call_retries
             }

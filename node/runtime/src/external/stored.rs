@@ -21,7 +21,7 @@ const TARGET_CHARS_MAX: usize = 100;
 pub(super) fn request_of(call: &ExternalCall, revealed: &Masker) -> Option<CallRequest> {
     let is_streamed = matches!(
         call,
-        ExternalCall::FetchStream(_) | ExternalCall::CompleteStream(_)
+        ExternalCall::FetchStream(_) | ExternalCall::CompleteStream(..)
     );
     let mut digests = vec![u8::from(is_streamed)];
     let mut add = |tag: u8, fields: &[&[u8]]| {
@@ -61,7 +61,7 @@ pub(super) fn request_of(call: &ExternalCall, revealed: &Masker) -> Option<CallR
                 authority.rsplit('@').next().unwrap_or_default()
             )
         }
-        ExternalCall::Complete(prompt) | ExternalCall::CompleteStream(prompt) => {
+        ExternalCall::Complete(prompt, options) | ExternalCall::CompleteStream(prompt, options) => {
             add(
                 2,
                 &[
@@ -92,7 +92,24 @@ pub(super) fn request_of(call: &ExternalCall, revealed: &Masker) -> Option<CallR
                     &[&tool.name, &tool.description, &tool.input_schema].map(String::as_bytes),
                 );
             }
+            if let Some(options) = options {
+                let texts = [&options.tool_choice, &options.schema];
+                add(
+                    8,
+                    &texts.map(|text| text.as_deref().unwrap_or_default().as_bytes()),
+                );
+                for (turn, url) in &options.images {
+                    add(9, &[&turn.to_le_bytes(), url.as_bytes()]);
+                }
+            }
             format!("model {}", prompt.model)
+        }
+        ExternalCall::Embed(model, texts, dimensions) => {
+            add(10, &[model.as_bytes(), &encoded(dimensions, Vec::new())]);
+            for text in texts {
+                add(11, &[text.as_bytes()]);
+            }
+            format!("model {model}")
         }
         ExternalCall::Tool(name, arguments) => {
             add(6, &[name.as_bytes(), arguments.as_bytes()]);

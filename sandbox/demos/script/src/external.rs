@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use caxton_sdk::{CallError, Completion, Context, Error, Prompt, Request, Response};
+use caxton_sdk::{CallError, Completion, Context, Error, Prompt, PromptOptions, Request, Response};
 
 use crate::commands::Arguments;
 use crate::{memory, wasi};
@@ -100,6 +100,8 @@ impl<'a> ExternalCommands<'a> {
             "log-secret" => Self::log_secret,
             "model" => Self::model,
             "model-stream" => Self::model_stream,
+            "model-options" => Self::model_options,
+            "embed" => Self::embed,
             "tools" => Self::tools,
             "tool" => Self::tool,
             "part-now" => Self::part_now,
@@ -231,6 +233,27 @@ impl<'a> ExternalCommands<'a> {
             self.ctx.send_part(text?).map_err(CallError::from)?;
         }
         Ok(completion_lines(&stream.completion()?))
+    }
+
+    fn model_options(&mut self, mut args: Arguments<'_>) -> Result<Lines, Failure> {
+        let (choice, image) = (args.word()?, args.word()?);
+        let options = PromptOptions::default().tool_choice(choice).image(0, image);
+        self.ctx.with_options(&options.schema(args.rest.trim()));
+        Ok(vec![])
+    }
+
+    fn embed(&mut self, mut args: Arguments<'_>) -> Result<Lines, Failure> {
+        let model = args.word()?;
+        let texts: Vec<_> = args.rest.split_whitespace().map(str::to_owned).collect();
+        let vectors = self.ctx.embed(model, &texts, None)?;
+        // Thousandths, because the code that prints a float is large.
+        #[expect(clippy::cast_possible_truncation, reason = "it saturates")]
+        let numbers =
+            |vector: &Vec<f32>| Vec::from_iter(vector.iter().map(|one| (one * 1e3) as i32));
+        Ok(vectors
+            .iter()
+            .map(|one| format!("{:?}", numbers(one)))
+            .collect())
     }
 
     fn tools(&mut self, _: Arguments<'_>) -> Result<Lines, Failure> {

@@ -49,7 +49,7 @@ from .libraries import install as _adapt_libraries
 from .logs import log
 from .mcp import Tool, ToolResult, call_tool, tools
 from .messages import HEALTH_CONTENT_TYPE, Delivery, Message, Outgoing, Performative, sub_conversation
-from .models import Completion, Stream, ToolCall, Turn, complete, run_tool_call, stream, tool_turn
+from .models import Completion, Stream, ToolCall, Turn, complete, embed, run_tool_call, stream, tool_turn
 from .program import agent
 from .program import import_component as _import_component
 
@@ -90,6 +90,7 @@ __all__ = [
     "cancel_timer",
     "complete",
     "delete_entity",
+    "embed",
     "env",
     "fetch",
     "find",

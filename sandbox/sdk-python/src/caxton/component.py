@@ -121,10 +121,10 @@ def _call(function: Callable[..., Any], *arguments: Any) -> Any:
         raise kind(error.value.value) from None
 
 
-def _call_with(kind: Callable[[str, str], errors.Error], function: Callable[[Any], Any], argument: Any) -> Any:
+def _call_with(kind: Callable[[str, str], errors.Error], function: Callable[..., Any], *arguments: Any) -> Any:
     """Calls an import whose error is a record of a kind and a reason."""
     try:
-        return function(argument)
+        return function(*arguments)
     except Err as error:
         raise kind(error.value.kind, error.value.reason) from None
 
@@ -156,6 +156,9 @@ class External:
     def next_piece(self, stream_id: int) -> str | Completion:
         piece = _call_with(errors.ModelError, models.next_piece, stream_id)
         return piece.value if isinstance(piece, models.Piece_Text) else _completion(piece.value)
+
+    def embed(self, model: str, texts: list[str], dimensions: int | None) -> list[list[float]]:
+        return _call_with(errors.ModelError, _connected(models, "models").embed, model, texts, dimensions)
 
     def close(self, stream_id: int) -> None:
         models.close(stream_id)
@@ -289,6 +292,7 @@ def _response(response: Any) -> Response:
 
 
 def _prompt(prompt: Prompt) -> Any:
+    """Also sets its options, so the result must be sent next."""
     turns = [
         models.Turn(
             role=models.Role[turn.role.upper()],
@@ -299,7 +303,11 @@ def _prompt(prompt: Prompt) -> Any:
         for turn in prompt.turns
     ]
     offered = [tools.Tool(tool.name, tool.description, to_json(tool.input_schema)) for tool in prompt.tools]
-    return models.Prompt(**{**vars(prompt), "turns": turns, "tools": offered})
+    images = [(index, url) for index, turn in enumerate(prompt.turns) for url in turn.images]
+    schema = None if prompt.schema is None else to_json(prompt.schema)
+    if images or prompt.tool_choice is not None or schema is not None:
+        models.set_options(models.PromptOptions(images, prompt.tool_choice, schema))
+    return models.Prompt(prompt.model, turns, offered, prompt.max_tokens, prompt.temperature)
 
 
 def _completion(completion: Any) -> Completion:

@@ -4,18 +4,19 @@ A call needs the right `model NAME` and the world `connected-agent`. It stands i
 journal, a repeated reaction makes it again.
 """
 
+import json
 import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Literal, Self, TypeVar, get_args
+from typing import Any, Literal, Self, TypeVar, get_args
 
 from .errors import Denied, Invalid, NotFound
 from .host import current, current_scope
 from .mcp import Tool, ToolResult, call_tool
 from .messages import to_json, to_text, well_formed
 
-_TOKENS_MAX = 2**32 - 1
-"""The contract's limit for `max-tokens`."""
+_COUNT_MAX = 2**32 - 1
+"""The contract's limit for `max-tokens` and `dimensions`."""
 
 T = TypeVar("T")
 
@@ -46,6 +47,8 @@ class Turn:
     """Of an `assistant` turn."""
     tool_call_id: str | None = None
     """Of a `tool` turn: the call whose result `text` is."""
+    images: Sequence[str] = ()
+    """Of a `user` turn: URLs such as `data:image/png;base64,…`."""
 
     def __post_init__(self) -> None:
         if self.role not in get_args(Role):
@@ -57,6 +60,7 @@ class Turn:
         # The JSON of a server or a tool may contain half of a surrogate pair.
         text = well_formed(self.text) if isinstance(self.text, str) else self.text
         object.__setattr__(self, "text", to_text(text, "text"))
+        object.__setattr__(self, "images", tuple(_texts_of(self.images, "images")))
 
 
 @dataclass(frozen=True)
@@ -68,6 +72,8 @@ class Prompt:
     tools: list[Tool]
     max_tokens: int | None
     temperature: float | None
+    tool_choice: str | None = None
+    schema: dict[str, Any] | None = None
 
 
 @dataclass(frozen=True)
@@ -155,13 +161,17 @@ def complete(
     tools: Iterable[Tool] = (),
     max_tokens: int | None = None,
     temperature: float | None = None,
+    tool_choice: str | None = None,
+    schema: Mapping[str, Any] | None = None,
 ) -> Completion:
     """The completion of a text, which is one `user` turn, or of turns. Raises `ModelError` if the call fails.
 
     `system` is a turn before all others, and `tools` are those that the model may request. The default and maximum of
-    `max_tokens` is the model's setting.
+    `max_tokens` is the model's setting. `tool_choice` is `auto`, `none`, `required` or the name of a tool, and `schema`
+    is the JSON Schema of the completion's text.
     """
-    return current().external.complete(prompt_of(model, turns_of(system, prompt), tools, max_tokens, temperature))
+    sent = prompt_of(model, turns_of(system, prompt), tools, (max_tokens, temperature), tool_choice, schema)
+    return current().external.complete(sent)
 
 
 def stream(
@@ -172,9 +182,18 @@ def stream(
     tools: Iterable[Tool] = (),
     max_tokens: int | None = None,
     temperature: float | None = None,
+    tool_choice: str | None = None,
+    schema: Mapping[str, Any] | None = None,
 ) -> Stream:
     """As `complete`, but gives the text while the model writes it. Reading a piece may raise `ModelError` too."""
-    return Stream(prompt_of(model, turns_of(system, prompt), tools, max_tokens, temperature))
+    sent = prompt_of(model, turns_of(system, prompt), tools, (max_tokens, temperature), tool_choice, schema)
+    return Stream(sent)
+
+
+def embed(model: str, texts: Iterable[str], *, dimensions: int | None = None) -> list[list[float]]:
+    """A vector for each of 1 to 2,048 texts. Rights and errors are those of `complete`."""
+    _check_count(dimensions, "dimensions")
+    return current().external.embed(to_text(model, "model"), _texts_of(texts, "texts"), dimensions)
 
 
 def tool_turn(call: ToolCall, result: str | ToolResult) -> Turn:
@@ -203,15 +222,41 @@ def turns_of(system: str | None, prompt: str | Iterable[Turn]) -> list[Turn]:
 
 
 def prompt_of(
-    model: str, turns: list[Turn], tools: Iterable[Tool], max_tokens: int | None, temperature: float | None
+    model: str,
+    turns: list[Turn],
+    tools: Iterable[Tool],
+    sampling: tuple[int | None, float | None],
+    tool_choice: str | None,
+    schema: Mapping[str, Any] | None,
 ) -> Prompt:
-    if max_tokens is not None and (type(max_tokens) is not int or not 1 <= max_tokens <= _TOKENS_MAX):
-        raise ValueError(f"max_tokens: expected a whole number from 1 to {_TOKENS_MAX}, not {max_tokens!r}")
+    max_tokens, temperature = sampling
+    _check_count(max_tokens, "max_tokens")
+    if schema is not None and not isinstance(schema, Mapping):
+        raise TypeError(f"schema: expected a JSON Schema as a mapping, not {type(schema).__name__}")
     if temperature is not None:
         if not isinstance(temperature, (int, float)) or not math.isfinite(temperature):
             raise ValueError(f"temperature: expected a finite number, not {temperature!r}")
         temperature = float(temperature)
-    return Prompt(to_text(model, "model"), turns, _list_of(Tool, tools, "tools"), max_tokens, temperature)
+    return Prompt(
+        to_text(model, "model"),
+        turns,
+        _list_of(Tool, tools, "tools"),
+        max_tokens,
+        temperature,
+        None if tool_choice is None else to_text(tool_choice, "tool_choice"),
+        None if schema is None else json.loads(to_json(dict(schema))),
+    )
+
+
+def _check_count(count: int | None, name: str) -> None:
+    if count is not None and (type(count) is not int or not 1 <= count <= _COUNT_MAX):
+        raise ValueError(f"{name}: expected a whole number from 1 to {_COUNT_MAX}, not {count!r}")
+
+
+def _texts_of(texts: Iterable[str], name: str) -> list[str]:
+    if isinstance(texts, str):
+        raise TypeError(f"{name}: expected a list of texts, not one text")
+    return [well_formed(text) for text in _list_of(str, texts, name)]
 
 
 def _list_of(kind: type[T], values: Iterable[T], name: str) -> list[T]:

@@ -168,9 +168,12 @@ def complete(
     tools: Iterable[Tool] = (),
     max_tokens: int | None = None,
     temperature: float | None = None,
+    tool_choice: str | None = None,
+    schema: Mapping[str, Any] | None = None,
 ) -> Task[Completion]:
     """Starts `caxton.complete`."""
-    return Task(("complete", prompt_of(model, turns_of(system, prompt), tools, max_tokens, temperature)), ModelError)
+    sent = prompt_of(model, turns_of(system, prompt), tools, (max_tokens, temperature), tool_choice, schema)
+    return Task(("complete", sent), ModelError)
 
 
 def stream(
@@ -181,9 +184,12 @@ def stream(
     tools: Iterable[Tool] = (),
     max_tokens: int | None = None,
     temperature: float | None = None,
+    tool_choice: str | None = None,
+    schema: Mapping[str, Any] | None = None,
 ) -> AsyncStream:
     """Starts `caxton.stream`, for `async for`."""
-    return AsyncStream(prompt_of(model, turns_of(system, prompt), tools, max_tokens, temperature))
+    sent = prompt_of(model, turns_of(system, prompt), tools, (max_tokens, temperature), tool_choice, schema)
+    return AsyncStream(sent)
 
 
 def call_tool(name: str, arguments: Mapping[str, Any] | str | None = None) -> Task[ToolResult]:

@@ -10,7 +10,9 @@ use std::rc::Rc;
 use super::{Node, http, limits, models, secrets, tools};
 #[cfg(feature = "tasks")]
 use crate::tasks::{Event, Work};
-use crate::{CallError, Completion, Error, External, Piece, Prompt, Request, Response, Tool};
+use crate::{
+    CallError, Completion, Error, External, Piece, Prompt, PromptOptions, Request, Response, Tool,
+};
 
 #[derive(Debug, Default)]
 pub(super) struct Outside {
@@ -26,7 +28,7 @@ impl Outside {
     /// Starts a reaction.
     pub(super) fn begin(&mut self) {
         self.parts.clear();
-        self.models.close_streams();
+        self.models.begin();
     }
 }
 
@@ -96,6 +98,19 @@ impl External for Node {
     fn close(&self, id: u32) {
         self.count_call();
         self.state.borrow_mut().outside.models.close(id);
+    }
+    fn set_options(&self, options: &PromptOptions) {
+        self.count_call();
+        self.state.borrow_mut().outside.models.next_options = options.clone();
+    }
+    fn embed(
+        &self,
+        model: &str,
+        texts: &[String],
+        _dimensions: Option<u32>,
+    ) -> Result<Vec<Vec<f32>>, CallError> {
+        self.admit_wait()?;
+        self.serve_embeddings(model, texts)
     }
     fn send_part(&self, content_type: &str, content: &[u8]) -> Result<(), Error> {
         self.admit_effect()?;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::Node;
 use super::external::Handler;
-use crate::{CallError, Completion, Piece, Prompt};
+use crate::{CallError, Completion, Piece, Prompt, PromptOptions};
 
 /// Streams and requests that are open at a time, as in the contract.
 pub(super) const OPEN_MAX: usize = 16;
@@ -13,6 +13,9 @@ pub(super) const OPEN_MAX: usize = 16;
 pub(super) struct Models {
     by_name: BTreeMap<String, Handler<Prompt, Result<Completion, CallError>>>,
     prompted: Vec<Prompt>,
+    options: Vec<PromptOptions>,
+    pub(super) next_options: PromptOptions,
+    embedders: BTreeMap<String, Handler<str, Vec<f32>>>,
     /// The unread pieces of each open stream.
     streams: BTreeMap<u32, VecDeque<Piece>>,
     last_id: u32,
@@ -51,10 +54,43 @@ impl Node {
         self.state.borrow().outside.models.prompted.clone()
     }
 
+    /// The options of each of [`Node::prompted`].
+    #[must_use]
+    pub fn prompt_options(&self) -> Vec<PromptOptions> {
+        self.state.borrow().outside.models.options.clone()
+    }
+
+    /// Gives a model a vector for each text.
+    pub fn on_embed(&self, model: &str, handler: impl FnMut(&str) -> Vec<f32> + 'static) {
+        let models = &mut self.state.borrow_mut().outside.models.embedders;
+        models.insert(model.to_owned(), Handler::new(handler));
+    }
+
+    pub(super) fn serve_embeddings(
+        &self,
+        model: &str,
+        texts: &[String],
+    ) -> Result<Vec<Vec<f32>>, CallError> {
+        let handler = self
+            .state
+            .borrow()
+            .outside
+            .models
+            .embedders
+            .get(model)
+            .cloned();
+        let reason = format!("the test has no embeddings of model `{model}`");
+        let handler = handler.ok_or_else(|| CallError::new("denied", &reason))?;
+        Ok(texts.iter().map(|text| handler.call(text)).collect())
+    }
+
     pub(super) fn serve_prompt(&self, prompt: &Prompt) -> Result<Completion, CallError> {
         let handler = {
             let models = &mut self.state.borrow_mut().outside.models;
             models.prompted.push(prompt.clone());
+            models
+                .options
+                .push(std::mem::take(&mut models.next_options));
             models.check_open()?;
             models.by_name.get(&prompt.model).cloned()
         };
@@ -95,7 +131,9 @@ impl Models {
         self.streams.remove(&id);
     }
 
-    pub(super) fn close_streams(&mut self) {
+    /// Starts a reaction.
+    pub(super) fn begin(&mut self) {
         self.streams.clear();
+        self.next_options = PromptOptions::default();
     }
 }

@@ -5,7 +5,7 @@
 
 use super::{Context, TheNode};
 use crate::bindings::caxton::agent::{secrets, tools};
-use crate::{CallError, Completion, Error, Piece, Prompt, Request, Response, Tool};
+use crate::{CallError, Completion, Error, Piece, Prompt, PromptOptions, Request, Response, Tool};
 
 /// What the world `connected-agent` adds. It is generated apart, so that it combines with the world of any features.
 mod bindings {
@@ -104,6 +104,20 @@ pub trait External {
     }
     /// Closes a stream before its last piece.
     fn close(&self, _id: u32) {}
+    /// Sets the options of the next prompt.
+    fn set_options(&self, _options: &PromptOptions) {}
+    /// Waits for the vectors of texts.
+    ///
+    /// # Errors
+    /// See [`CallError`].
+    fn embed(
+        &self,
+        _model: &str,
+        _texts: &[String],
+        _dimensions: Option<u32>,
+    ) -> Result<Vec<Vec<f32>>, CallError> {
+        Err(unsupported("models").into())
+    }
     /// Sends a part of the reply at once.
     ///
     /// # Errors
@@ -172,6 +186,17 @@ impl External for TheNode {
     }
     fn close(&self, id: u32) {
         models::close(id);
+    }
+    fn set_options(&self, options: &PromptOptions) {
+        models::set_options(options);
+    }
+    fn embed(
+        &self,
+        model: &str,
+        texts: &[String],
+        dimensions: Option<u32>,
+    ) -> Result<Vec<Vec<f32>>, CallError> {
+        models::embed(model, texts, dimensions).map_err(call_error)
     }
     fn send_part(&self, content_type: &str, content: &[u8]) -> Result<(), Error> {
         parts::send_now(content_type, content)

@@ -75,6 +75,10 @@ class Outside:
         """Scripts a model; any other is `denied`. The responders answer in order, and the last one repeats."""
         self._models.add(model, responders)
 
+    def on_embed(self, model: str, embed: Callable[[str], Iterable[float]]) -> None:
+        """Gives a model a vector for each text."""
+        self._models.embedders[model] = embed
+
 
 class External:
     """The external calls of one reaction. `count_call` raises if the reaction may not make a call."""
@@ -135,6 +139,10 @@ class External:
         stream_id = next(self._stream_ids)
         self._streams[stream_id] = self._outside._models.answer(prompt)
         return stream_id
+
+    def embed(self, model: str, texts: list[str], dimensions: int | None) -> list[list[float]]:
+        self._admit(ModelError)
+        return self._outside._models.embed(model, texts)
 
     def next_piece(self, stream_id: int) -> str | Completion:
         self._count()

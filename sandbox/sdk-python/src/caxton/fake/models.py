@@ -2,6 +2,7 @@
 
 import json
 import re
+from array import array
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import count
@@ -55,9 +56,15 @@ class Models:
         self.prompts: list[Prompt] = []
         self._models: dict[str, Script[Prompt, _Answer]] = {}
         self._call_numbers = count(1)
+        self.embedders: dict[str, Callable[[str], Iterable[float]]] = {}
 
     def add(self, model: str, responders: Sequence[PromptResponder]) -> None:
         self._models[model] = Script[Prompt, _Answer](responders)
+
+    def embed(self, model: str, texts: list[str]) -> list[list[float]]:
+        if model not in self.embedders:
+            raise ModelError("denied", f"model `{model}` has no embeddings; `node.on_embed` adds them")
+        return [list(array("f", self.embedders[model](text))) for text in texts]
 
     def answer(self, prompt: Prompt) -> tuple[list[str | ModelError], Completion]:
         """The pieces of a stream, and the completion that follows them unless one is an error."""
@@ -96,6 +103,8 @@ def _check_turns(turns: list[Turn]) -> None:
     """Providers refuse a prompt unless the results of tool calls directly follow them."""
     if not turns:
         raise ModelError("invalid", "a prompt needs at least one turn")
+    if any(turn.role != "user" or not re.match("data:.*?;base64,", url) for turn in turns for url in turn.images):
+        raise ModelError("invalid", "an image must be in a turn of the user, as a `data:` URL in base 64")
     waiting: list[str] = []
     for turn in turns:
         if turn.role != "tool":

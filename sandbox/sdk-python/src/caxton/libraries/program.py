@@ -28,6 +28,7 @@ def prepare() -> None:
     with suppress(OSError):
         os.chdir(files.PROJECT)
     after_import("socket", _refuse_connections)
+    after_import("threading", _refuse_threads)
     for name in ("httpx", "httpx2"):
         after_import(name, _remove_pools)
 
@@ -75,6 +76,13 @@ def _refuse_connections(socket: ModuleType) -> None:
     for name in ("create_connection", "getaddrinfo", "gethostbyname"):
         replace(socket, name, refuse)
     replace(socket.socket, "__init__", refuse)
+
+
+def _refuse_threads(threading: ModuleType) -> None:
+    def refuse(_: Any) -> NoReturn:
+        raise RuntimeError("a program has no threads: use `asyncio`, or run this code as a remote agent")
+
+    replace(threading.Thread, "start", refuse)
 
 
 def _remove_pools(httpx: ModuleType) -> None:

@@ -1,5 +1,7 @@
 use super::*;
-use crate::{CallError, Completion, External, Host, Level, Piece, Prompt, Role, Tool};
+use crate::{
+    CallError, Completion, External, Host, Level, Piece, Prompt, PromptOptions, Role, Tool,
+};
 
 fn prompt() -> Prompt {
     Prompt::new("small").user("hello")
@@ -136,4 +138,20 @@ fn immediate_parts_stand_if_the_reaction_fails() {
     assert_eq!(node.sent_parts(), ["a", "1"]);
     react_to(&node, request(), |_, _| Ok(vec![])).unwrap();
     assert!(node.sent_parts().is_empty());
+}
+
+#[test]
+fn options_apply_to_one_prompt_and_each_text_gets_its_vector() {
+    let node = Node::default();
+    let ctx = Context::with(node.clone());
+    node.on_prompt("small", |_| Ok(Completion::new("{}")));
+    let options = PromptOptions::default().tool_choice("none").schema("{}");
+    ctx.with_options(&options).complete(&prompt()).unwrap();
+    ctx.complete(&prompt()).unwrap();
+    assert_eq!(node.prompt_options(), [options, PromptOptions::default()]);
+
+    let texts = ["a".to_owned(), String::new()];
+    assert_eq!(ctx.embed("small", &texts, None).unwrap_err().kind, "denied");
+    node.on_embed("small", |text| vec![f32::from(text.is_empty())]);
+    assert_eq!(ctx.embed("small", &texts, None).unwrap(), [[0.0], [1.0]]);
 }
