@@ -51,7 +51,7 @@ api:
   #body_bytes_max: 16MiB
 
   # Largest program that can be deployed, 64KiB to 256MiB.
-  #program_bytes_max: 64MiB
+  #program_bytes_max: 128MiB
 
   # Timeout for the TLS handshake and the headers of a request, 100ms to 5m.
   # With a long timeout, slow clients can occupy connections.

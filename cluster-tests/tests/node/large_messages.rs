@@ -113,3 +113,20 @@ fn message_above_the_limit_of_its_receiver_is_refused_at_once() -> Result<()> {
     );
     Ok(())
 }
+
+#[test]
+fn program_above_the_limit_is_refused_with_the_setting() -> Result<()> {
+    let mut home = Home::new(binary())?;
+    home.set("CAXTON_API_PROGRAM_BYTES_MAX", "64KiB");
+    let _node = home.start_node(&[])?;
+    let program = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../sandbox/demos/wasm/dispatcher.wasm"
+    );
+    let refused = home.run(["agent", "deploy", program])?;
+    assert!(
+        refused.stderr.contains("api.program_bytes_max"),
+        "{refused:?}"
+    );
+    Ok(())
+}

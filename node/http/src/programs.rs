@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use axum::{Json, http::StatusCode};
 use caxton_api::{
+    codes,
     queries::{PageQuery, ProgramQuery},
     types::{Page, Program, counted},
 };
@@ -20,7 +21,14 @@ use super::{
 
 pub(crate) async fn upload_program(call: &Call) -> Answer<Plan<'_>> {
     let (node, _tenant): (_, ProgramQuery) = (call.node()?, call.query()?);
-    let bytes = call.upload(node.config.api.program_bytes_max).await?;
+    let bytes = call.upload(node.config.api.program_bytes_max).await;
+    let bytes = bytes.map_err(|failure| {
+        if failure.code() == codes::TOO_LARGE {
+            failure.remedy("raise `api.program_bytes_max` on all nodes, or use fewer packages")
+        } else {
+            failure
+        }
+    })?;
     let size = counted(bytes.len(), "byte");
     let effect = format!("compiles and stores a program of {size}, if it can run here");
     Ok(Plan::new(effect, async move {

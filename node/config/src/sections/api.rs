@@ -17,7 +17,7 @@ section! {
         listen: SocketAddr = "127.0.0.1:8443", socket_address;
         connections_max: usize = "1024", count(1, 65_536);
         body_bytes_max: usize = "16MiB", bytes(KIB, 256 * MIB);
-        program_bytes_max: usize = "64MiB", bytes(64 * KIB, 256 * MIB);
+        program_bytes_max: usize = "128MiB", bytes(64 * KIB, 256 * MIB);
         header_timeout: Duration = "10s", duration(ms(100), mins(5));
         request_timeout: Duration = "30s", duration(ms(100), mins(10));
         keep_alive: Duration = "60s", duration(secs(1), hours(1));
