@@ -189,14 +189,16 @@ pub(super) fn root_cause(error: &dyn Error) -> Option<String> {
 pub fn not_ours(status: StatusCode, body: &[u8]) -> CliError {
     let text = String::from_utf8_lossy(body);
     let exit = Exit::of_problem("", status.as_u16());
-    let mut error = CliError::new(
-        &explain::BAD_ANSWER,
-        exit,
-        format!("the server responded with {status} and no error details"),
-    );
+    // OpenAI's API and JSON-RPC have their own form of an error.
+    let document: serde_json::Value = serde_json::from_slice(body).unwrap_or_default();
+    let reason = (document.pointer("/error/message")).and_then(serde_json::Value::as_str);
+    let lack = reason.map_or(" and no error details", |_| "");
+    let title = format!("the server responded with {status}{lack}");
+    let mut error = CliError::new(&explain::BAD_ANSWER, exit, title);
     error.status = Some(status.as_u16());
-    match text.lines().find(|line| !line.trim().is_empty()) {
-        Some(line) => error.why(line.chars().take(200).collect::<String>()),
+    let shown = reason.map(|reason| (reason, 1_000));
+    match shown.or_else(|| Some((text.lines().find(|line| !line.trim().is_empty())?, 200))) {
+        Some((line, most)) => error.why(line.chars().take(most).collect::<String>()),
         None => error,
     }
 }
@@ -304,6 +306,11 @@ mod tests {
         assert_eq!((error.exit, error.status), (Exit::NotFound, Some(404)));
         assert_eq!(error.why, ["<html>nothing</html>"]);
         assert_eq!(not_ours(StatusCode::BAD_GATEWAY, b"").exit, Exit::Failed);
+        let error = not_ours(
+            StatusCode::NOT_FOUND,
+            br#"{"error":{"message":"no model"}}"#,
+        );
+        assert_eq!(error.why, ["no model"]);
     }
 
     #[test]
