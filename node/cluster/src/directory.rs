@@ -451,7 +451,7 @@ impl RemoteAgents for Directory {
             *control.revision().borrow() > 0
                 || control.voters() > 0
                 || has_control_group(state.state.version)
-                || state.state.members.len() > 1
+                || (state.state.members.iter()).any(|member| member != self.parts.own.as_str())
         };
         !control.has_caught_up() && has_group()
     }
