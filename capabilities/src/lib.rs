@@ -106,3 +106,6 @@ pub use url::{HttpTarget, ParseUrlError, UrlPattern, WebOrigin};
 pub use verify::{Proof, ProofRefused, TokenRefused, Verified};
 pub use vocabulary::{Performative, UnknownWord};
 pub use wire::{BLOCKS_MAX, TOKEN_BYTES_MAX, TOKEN_PREFIX, WireError};
+
+/// The limit `journal_bytes` of an agent that is given a journal without a size.
+pub const JOURNAL_BYTES: u64 = 32 << 20;

@@ -18,7 +18,7 @@ class Device:
         self.name, self.cluster, self.processes = f"worker-{name[:8]}", cluster, []
         self.log = Path(f"{self.name}.log")
         rights = ["--right", "model default", "--right", "tool shop/*"]
-        created = json.loads(cluster.run("enroll-token", "create", "--name", self.name, *rights, "-o", "json"))
+        created = json.loads(cluster.run("enroll-token", "create", "--name", self.name, "--entities", *rights, "-o", "json"))
         Path("token").write_text(created["token"])
         options = ["--gateway", created["gateway"], "--token-file", "token", "--name", self.name]
         cluster.run("agent", "enroll", "--dir", self.name, *options)
@@ -67,6 +67,21 @@ def test_tool_loop_waits_for_an_approval_and_makes_each_call_once(caxton, cluste
     device.worker(example)
     assert caxton.wait_run(sent.id).result.text == f"answer(bought gold {name})"
     assert [count(cluster, f"{step}gold {name}") for step in ("item=", "order of ", "bought ")] == [1, 1, 1]
+
+
+def test_processes_stream_at_the_same_time_and_a_waiting_run_delays_no_other(caxton, device, name):
+    for _ in range(2):
+        device.worker("shopper.py")
+    waiting = caxton.send(f"default/{device.name}/ada", f"item=gold {name}")
+    caxton.wait_run(waiting.id, until="waiting")
+    users = ["bob", "eve"]
+    streams = [caxton.stream(f"default/{device.name}/{user}", f"item={user} tokens=4 gate={name}") for user in users]
+    # Both are in the middle of their answers before either can end.
+    begun = [(parts, next(parts)) for parts in map(iter, streams)]
+    open_gate(name)
+    for stream, (parts, _) in zip(streams, begun, strict=True):
+        list(parts)
+        assert stream.reply.text == " w0 w1 w2 w3"
 
 
 def test_stream_continues_after_its_process_is_killed(caxton, cluster, device, name):

@@ -260,6 +260,10 @@ impl AgentState {
     ) -> Result<(), ActorProcessingErr> {
         let (message, place) = message.into_parts();
         if self.entity.is_evicted {
+            // The search may have passed it while it was still active.
+            if let (AgentMessage::Online, Some(entity)) = (&message, &self.arguments.port.entity) {
+                entity.shard.entities.request_search();
+            }
             return Ok(());
         }
         if matches!(message, AgentMessage::Evict) {

@@ -106,9 +106,12 @@ impl AgentState {
         }
     }
 
-    /// Whether this is an entity that must call [`Self::obtain_instance`].
+    /// Whether this is an entity that must call [`Self::obtain_instance`]. One of a remote agent runs on its device, and must not
+    /// keep a permit from others while it waits for that.
     pub(super) fn lacks_permit(&self) -> bool {
-        self.arguments.port.entity.is_some() && self.entity.permit.is_none()
+        self.arguments.port.entity.is_some()
+            && self.entity.permit.is_none()
+            && !self.version.is_remote()
     }
 
     /// Waits for a permit, and for room in the sandbox. Returns without a permit if the program must not run, or the entity must stop.
@@ -316,7 +319,9 @@ impl AgentState {
         let timer = timers.first_due_ms()?;
         let wake_ms = timer.into_iter().chain(self.core.next_due()).min();
         let is_due = wake_ms.is_some_and(|ms| ms <= now.wall_ms + ACTIVATED_AHEAD_MS);
-        if is_due || ledger.next_pending(port.id, 0)?.is_some() {
+        // Messages for an offline device must not take the room of the tenant's other entities. A full backlog is counted in memory.
+        let waits_for_device = self.core.is_blocked && !port.offline.is_full();
+        if is_due || (!waits_for_device && ledger.next_pending(port.id, 0)?.is_some()) {
             return Ok(());
         }
         self.core.store_conversations(&HashSet::new());

@@ -170,7 +170,7 @@ impl ActiveEntities {
         self.table().ports.values().cloned().collect()
     }
 
-    pub(super) fn request_search(&self) {
+    pub(crate) fn request_search(&self) {
         self.needs_search.store(true, Ordering::Release);
     }
 }

@@ -51,6 +51,20 @@ impl Drop for OpenCall {
 }
 
 impl Gateway {
+    /// Tells a remote agent and its entities that their device receives messages again.
+    pub fn come_online(&self, agent: &AgentPort) {
+        // The next incarnation reads the ledger by itself.
+        let tell = |port: &AgentPort| drop(port.mailbox.send_unmetered(AgentMessage::Online));
+        tell(agent);
+        for shard in self.routes().shards_of(&agent.address) {
+            for entity in shard.active_entity_ports() {
+                tell(&entity);
+            }
+            // INVARIANT: afterwards, so that it finds an entity that has left memory meanwhile.
+            shard.entities.request_search();
+        }
+    }
+
     /// Sends a message of a remote agent, with that agent's token. It joins the trace of `cause`.
     ///
     /// # Errors
@@ -210,12 +224,6 @@ impl Gateway {
 }
 
 impl AgentPort {
-    /// Tells the actor of a remote agent that its device receives messages again.
-    pub fn come_online(&self) {
-        // The next incarnation reads the ledger by itself.
-        let _restarting = self.mailbox.send_unmetered(AgentMessage::Online);
-    }
-
     /// The record of the agent's open session.
     ///
     /// # Errors

@@ -160,6 +160,8 @@ impl Reconciler {
         let creates = goal == Goal::Updated(Missing::Create)
             && !agent.address.shards().all(|shard| gateway.exists(&shard));
         let places = match agent.home.partition().filter(|_| creates) {
+            // The session of a device is on the leader of its agent's partition.
+            Some(own) if agent.version().is_remote() => vec![own; Shard::COUNT],
             Some(own) => {
                 gateway
                     .shard_nodes()?

@@ -53,6 +53,9 @@ pub struct CreateEnrollToken {
     /// An interaction protocol to enforce: request, query or contract-net; can be repeated
     #[arg(long = "protocol", value_name = "PROTOCOL")]
     pub protocols: Vec<String>,
+    /// Give the agents entities, such as default/NAME/job-7, so that several programs on a device handle messages at the same time
+    #[arg(long)]
+    pub entities: bool,
 }
 
 /// `caxton session …`.

@@ -48,6 +48,7 @@ async fn create(app: &App, args: CreateEnrollToken) -> Result<Exit, CliError> {
         services: args.services.iter().map(ToString::to_string).collect(),
         topics: args.topics.iter().map(ToString::to_string).collect(),
         protocols: args.protocols,
+        entities: args.entities,
         max_uses: Some(args.max_uses.into()),
         expires_in_s: Some(args.expires_in.as_secs()),
     };

@@ -3,6 +3,7 @@
 
 pub(crate) mod device;
 mod enrolment;
+mod entities;
 mod incidents;
 mod messages;
 mod network;

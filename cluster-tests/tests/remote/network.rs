@@ -20,7 +20,7 @@ use crate::remote::{
 const LAPTOP: usize = DEVICE_MACHINES[0];
 
 /// The machine of the node with this name.
-fn machine_of(node: &Value) -> Result<usize> {
+pub(super) fn machine_of(node: &Value) -> Result<usize> {
     (0..3)
         .find(|machine| *node == name(*machine))
         .with_context(|| format!("unknown node {node}"))

@@ -5,6 +5,7 @@
 //! | `sessions` | opens, continues and ends sessions |
 //! | `requests` | performs the lines of a device, in their order |
 //! | `delivery` | delivers a message, and waits for its end |
+//! | `reaction` | checks the messages of a `done` |
 //! | `calls` | the calls that a device makes for a message: models, tools and parts |
 //! | `instance` | the instance of a remote agent, as its actor uses it |
 //! | `convert` | messages between lines and envelopes |
@@ -13,6 +14,7 @@ mod calls;
 mod convert;
 mod delivery;
 mod instance;
+mod reaction;
 mod requests;
 mod sessions;
 
@@ -23,7 +25,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use caxton_actors::{envelope::Envelope, gateway::AgentPort};
+use caxton_actors::{
+    envelope::Envelope,
+    gateway::{AgentPort, Gateway},
+};
 use caxton_capabilities::{Address, Name, SessionId};
 use caxton_remote::{
     gateway::ClientId,
@@ -55,8 +60,8 @@ struct Link {
     node: Name,
     connection: ConnectionId,
     is_suspended: bool,
-    /// The last one receives the messages.
-    listeners: Vec<ClientId>,
+    /// With the number of messages that each handles at once. The last one with room receives the next.
+    listeners: Vec<(ClientId, usize)>,
     /// Its open calls, which end with it; `None` before the first.
     calls: Option<(Arc<Semaphore>, DropGuard)>,
 }
@@ -83,15 +88,16 @@ struct State {
     grace: Option<Instant>,
     /// Whether the actor knows that the device listens, or has not asked.
     is_actor_online: bool,
-    delivery: Option<Delivery>,
+    /// At most one for the agent, and one for each of its entities.
+    deliveries: Vec<Delivery>,
     /// The number of the last one.
-    deliveries: u64,
+    last_delivery: u64,
     /// The last delivered message, without its content.
     cause: Option<Arc<Envelope>>,
     queue: VecDeque<Work>,
     is_working: bool,
-    /// The last message that the device has not ended in time.
-    timed_out: Option<caxton_capabilities::MessageId>,
+    /// The last messages that the device has not ended in time.
+    timed_out: VecDeque<caxton_capabilities::MessageId>,
 }
 
 impl State {
@@ -99,15 +105,14 @@ impl State {
     fn expect_listener(&mut self) {
         // Not without pause: the messages to a device that only sends would pile up.
         let now = Instant::now();
-        if self.listener().is_none() && self.grace.is_none_or(|last| now >= last + LISTEN_GRACE) {
+        if !self.is_listening() && self.grace.is_none_or(|last| now >= last + LISTEN_GRACE) {
             self.grace = Some(now + LISTEN_GRACE);
         }
     }
 
-    /// The client that receives messages now.
-    fn listener(&self) -> Option<(&Link, ClientId)> {
-        let link = self.link.as_ref().filter(|link| !link.is_suspended)?;
-        Some((link, *link.listeners.last()?))
+    /// Whether a client receives messages, now or after those that it has.
+    fn is_listening(&self) -> bool {
+        (self.link.as_ref()).is_some_and(|link| !link.is_suspended && !link.listeners.is_empty())
     }
 
     fn link_of(&mut self, node: &Name, connection: ConnectionId) -> Option<&mut Link> {
@@ -120,8 +125,11 @@ impl State {
 /// A remote agent that has a session, or is opening one.
 struct Presence {
     port: Arc<AgentPort>,
+    messages: Gateway,
     state: Mutex<State>,
     changed: Notify,
+    /// Held by the one delivery that waits for a client. Those of other entities follow in their order.
+    first_in_line: tokio::sync::Mutex<()>,
 }
 
 impl Presence {
@@ -129,10 +137,10 @@ impl Presence {
     fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         let mut state = locked(&self.state);
         let changed = change(&mut state);
-        if state.listener().is_some() {
+        if state.is_listening() {
             state.grace = None;
             if !std::mem::replace(&mut state.is_actor_online, true) {
-                self.port.come_online();
+                self.messages.come_online(&self.port);
             }
         }
         drop(state);
@@ -147,7 +155,7 @@ fn unlink(state: &mut State) -> Option<Link> {
     if !link.listeners.is_empty() {
         state.grace = Some(Instant::now() + RECONNECT_GRACE);
     }
-    state.delivery.iter_mut().for_each(Delivery::interrupt);
+    state.deliveries.iter_mut().for_each(Delivery::interrupt);
     Some(link)
 }
 
@@ -178,7 +186,7 @@ impl Devices {
     pub fn is_online(&self, agent: &Address) -> bool {
         self.homes
             .get(agent)
-            .is_some_and(|presence| locked(&presence.state).listener().is_some())
+            .is_some_and(|presence| locked(&presence.state).is_listening())
     }
 
     /// The presence of the agent behind `port`, with the session that an earlier leader has stored.
@@ -202,8 +210,10 @@ impl Devices {
         };
         let presence = Arc::new(Presence {
             port: Arc::clone(port),
+            messages: self.parts.messages.clone(),
             state: Mutex::new(state),
             changed: Notify::new(),
+            first_in_line: tokio::sync::Mutex::new(()),
         });
         let former = present.insert(port.address.clone(), Arc::clone(&presence));
         if present.len() == 1 {

@@ -9,6 +9,10 @@ use caxton_capabilities::{Address, AgentId, Name, SessionId, TenantId, Topic};
 use caxton_metadata::ControlState;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
+mod stored_token;
+
+use stored_token::StoredToken;
+
 const FORMAT: u8 = 1;
 
 pub(crate) const TOKENS: &str = "remote/tokens/";
@@ -58,6 +62,7 @@ pub struct AgentSettings {
     pub services: Vec<Name>,
     pub topics: BTreeSet<Topic>,
     pub protocols: Vec<Protocol>,
+    pub has_entities: bool,
 }
 
 /// What an enrolment token permits.
@@ -79,6 +84,7 @@ pub struct TokenTerms {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(from = "StoredToken", into = "StoredToken")]
 pub struct TokenRow {
     pub terms: TokenTerms,
     pub uses: u32,

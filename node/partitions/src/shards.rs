@@ -203,7 +203,7 @@ impl Partitions {
                     .iter()
                     .all(|(_, action)| *action != ShardAction::Create) =>
             {
-                for version in &agent.versions {
+                for version in agent.versions.iter().filter(|one| !one.is_remote()) {
                     self.compile(own, version.program, Some(from)).await?;
                 }
             }

@@ -107,7 +107,7 @@ impl Partitions {
                     let spread = spreads.entry(record.agent_id()).or_insert_with(|| {
                         crate::placement::balanced(&record.address, &partitions)
                     });
-                    match self.home_of_shard(&record.address, ledger.partition(), spread) {
+                    match self.home_of_shard(&record, ledger.partition(), spread) {
                         Some(home) => home,
                         None => continue,
                     }
@@ -116,7 +116,7 @@ impl Partitions {
                     keeps_agents = true;
                     continue;
                 }
-                Placed::Hashed if !record.current_version().is_some_and(Version::is_remote) => {
+                Placed::Hashed if !is_remote(&record) => {
                     crate::placement::hashed(&record.address, &partitions)
                 }
                 Placed::Hashed | Placed::Fixed => continue,
@@ -135,14 +135,18 @@ impl Partitions {
     /// The partition for a shard that is in `ledger`; `None` if its agent is pinned.
     fn home_of_shard(
         &self,
-        shard: &Address,
+        record: &AgentRecord,
         ledger: Option<PartitionId>,
         spread: &BTreeMap<Shard, PartitionId>,
     ) -> Option<PartitionId> {
+        let shard = &record.address;
         let (layout, of_agent) = (
             self.service.layout(),
             self.entry(&shard.without_entity()).0?.partition?.id,
         );
+        if is_remote(record) {
+            return Some(of_agent);
+        }
         let constraint = |id| layout.partitions.get(&id).map(|row| &row.constraint);
         if constraint(of_agent)?.is_empty() {
             return spread.get(&shard.shard?).copied();
@@ -274,8 +278,9 @@ impl Partitions {
         for (record, idle) in batch.into_iter().zip(idle) {
             let oldest = after.get(&record.address);
             let is_blocked = oldest.is_some() && oldest == before.get(&record.address);
-            // Replicas are worth a longer pause.
+            // Replicas are worth a longer pause, and so is the device that a shard reaches only from its agent's partition.
             let is_small = ledger.partition().is_none()
+                || is_remote(&record)
                 || (ledger.kept_bytes(record.id)? <= MOVABLE_MAX.0
                     && ledger.waiting_count(record.id)? <= MOVABLE_MAX.1);
             if idle.is_some() && !is_blocked && is_small {
@@ -284,6 +289,10 @@ impl Partitions {
         }
         Ok(movable)
     }
+}
+
+fn is_remote(record: &AgentRecord) -> bool {
+    record.current_version().is_some_and(Version::is_remote)
 }
 
 /// Takes agents that pause together, at least one.

@@ -5,7 +5,7 @@ mod waiting;
 use std::{net::SocketAddr, time::Duration};
 
 use caxton_actors::{envelope::Delivery, registry::Deployment};
-use caxton_capabilities::Principal;
+use caxton_capabilities::{JOURNAL_BYTES, Principal};
 use tokio::{task::JoinSet, time::Instant};
 
 use super::{
@@ -14,8 +14,6 @@ use super::{
     figure::{Figure, Times},
     rig::{Rig, address},
 };
-
-const JOURNAL_BYTES: u64 = 32 << 20;
 
 fn allow_calls(deployment: &mut Deployment, server: SocketAddr, journal_bytes: u64) {
     let limits = [

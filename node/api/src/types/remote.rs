@@ -38,6 +38,9 @@ pub struct NewEnrollmentToken {
     /// Interaction protocols that the node enforces for the agents: `request`, `query`, `contract-net`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub protocols: Vec<String>,
+    /// Whether the agents have entities, whose messages a device handles at the same time.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub entities: bool,
     /// Number of devices that can enrol; absent: 1.
     #[serde(
         default,
@@ -82,6 +85,9 @@ pub struct EnrollmentToken {
     /// Interaction protocols that the node enforces for the agents.
     #[serde(default)]
     pub protocols: Vec<String>,
+    /// Whether the agents have entities.
+    #[serde(default)]
+    pub entities: bool,
     /// Number of devices that have enrolled.
     pub uses: u64,
     /// Number of devices that can enrol in total.

@@ -7,15 +7,22 @@ use caxton_actors::{
     ports::{Accepts, AgentRecord, Card, PartitionId, REMOTE_PROGRAM, Version},
     registry::{Deployment, RegistryError},
 };
-use caxton_capabilities::{Action, Address, AgentId, Grant, Name, Principal, Triggers};
+use caxton_capabilities::{
+    Action, Address, AgentId, EntityTerms, Grant, JOURNAL_BYTES, Name, Principal, Triggers,
+};
 use caxton_partitions::Placement;
 use caxton_remote::protocol::RefusalKind;
 
 use super::{Answer, LEADER_TIMEOUT, patiently, unavailable};
 use crate::{AgentSettings, Devices, TokenTerms, calls::Call};
 
-/// That of `caxton agent deploy --journal`.
-const JOURNAL_BYTES: u64 = 32 << 20;
+/// The entities of a remote agent have no keys, so nothing is lost when one expires.
+fn entity_terms() -> EntityTerms {
+    EntityTerms {
+        expire_after_ms: Some(3_600_000),
+        ..EntityTerms::default()
+    }
+}
 
 /// An agent that may call a model or a tool has a journal.
 fn limits_for(rights: &[String]) -> BTreeMap<String, u64> {
@@ -126,6 +133,7 @@ impl Devices {
                 services: version.services.clone(),
                 topics: version.triggers.topics.clone(),
                 protocols: version.protocols.clone(),
+                has_entities: version.entities.is_some(),
             }))
     }
 
@@ -159,7 +167,7 @@ impl Devices {
                 topics: terms.settings.topics,
                 ..Triggers::default()
             },
-            entities: None,
+            entities: terms.settings.has_entities.then(entity_terms),
             // Remote agents are never evicted.
             idle_after_ms: Some(0),
             card: Card::default(),

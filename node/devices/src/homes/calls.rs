@@ -243,11 +243,8 @@ impl Devices {
         let reason = "models, tools and parts can be used only while the program handles a message";
         let attempt = attempt.ok_or_else(|| Invalid::new("invalid", reason))?;
         let state = locked(&presence.state);
-        let Some(delivery) = state
-            .delivery
-            .as_ref()
-            .filter(|one| one.is_open_for(attempt))
-        else {
+        let mut deliveries = state.deliveries.iter();
+        let Some(delivery) = deliveries.find(|one| one.is_open_for(attempt)) else {
             let event = Event::Withdrawn {
                 attempt,
                 reason: ENDED.to_owned(),

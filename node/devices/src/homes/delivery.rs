@@ -1,4 +1,4 @@
-//! The delivery to a remote agent: passes a message to the device, and turns its `done` into the reaction.
+//! The delivery to a remote agent: passes a message to the device, and waits for its `done`.
 //!
 //! So the agent's actor keeps order, retries and dead letters, and commits a reply together with the end of its message.
 
@@ -6,25 +6,24 @@ use std::sync::Arc;
 
 use caxton_actors::{
     envelope::{self, Envelope},
-    gateway::RouteRequest,
     ports::{ProgramFailure, Reaction},
 };
-use caxton_capabilities::{Address, MessageId, Performative, Principal};
+use caxton_capabilities::{Address, MessageId};
 use caxton_remote::{
     gateway::ClientId,
-    protocol::{Attempt, Event, Outgoing},
+    protocol::{Attempt, CAPACITY_MAX, Event},
 };
 use tokio::time::{Instant, timeout_at};
 
 use super::{
-    Presence, RECONNECT_GRACE, State,
+    Link, Presence, RECONNECT_GRACE, State,
     calls::Calls,
-    convert::{Invalid, incoming, new_message},
+    convert::{Invalid, incoming},
 };
 use crate::{Devices, locked};
 
-/// Messages in one `done`.
-const SENT_MAX: usize = 256;
+/// The contents of the messages that a device has at once, unless it has only one. It may leave four times as much unread.
+const CONTENT_BYTES_MAX: usize = 4 << 20;
 const REASON_CHARS_MAX: usize = 512;
 
 pub(super) enum Outcome {
@@ -106,10 +105,43 @@ impl Delivery {
 enum Next {
     End(Result<Reaction, ProgramFailure>),
     Wait(Instant),
+    /// The message needs a client.
+    Offer,
+    Delivered,
 }
 
 pub(super) fn offline() -> ProgramFailure {
     ProgramFailure::lasting(ProgramFailure::OFFLINE, String::new())
+}
+
+impl State {
+    /// A message that the device has, or else the last one that it has received.
+    pub(super) fn delivered(&self, id: MessageId) -> Option<Arc<Envelope>> {
+        let open = self.deliveries.iter().map(|delivery| &delivery.envelope);
+        open.chain(&self.cause).find(|one| one.id == id).cloned()
+    }
+
+    /// The client that can receive this message now.
+    fn listener_for(&self, envelope: &Envelope) -> Option<(&Link, ClientId)> {
+        let link = self.link.as_ref().filter(|link| !link.is_suspended)?;
+        let open = || self.deliveries.iter();
+        let bytes: usize = open().map(|one| one.envelope.content.len()).sum();
+        let is_full = self.deliveries.len() >= CAPACITY_MAX
+            || (bytes > 0 && bytes + envelope.content.len() > CONTENT_BYTES_MAX)
+            // `done` names only the id, which the messages of two entities can share.
+            || open().any(|one| one.envelope.id == envelope.id);
+        let has_room = |(client, capacity): &&(ClientId, usize)| {
+            open().filter(|one| one.client == *client).count() < *capacity
+        };
+        let (client, _) = link.listeners.iter().rfind(has_room)?;
+        (!is_full).then_some((link, *client))
+    }
+
+    fn take_delivery(&mut self, calls: &Arc<Calls>) -> Option<Delivery> {
+        let mut open = self.deliveries.iter();
+        let at = open.position(|one| Arc::ptr_eq(&one.calls, calls))?;
+        Some(self.deliveries.swap_remove(at))
+    }
 }
 
 impl Devices {
@@ -120,190 +152,113 @@ impl Devices {
         id: MessageId,
         outcome: impl FnOnce(&Envelope) -> Result<Outcome, Invalid>,
     ) -> Option<Event> {
-        {
+        let is_open =
+            |delivery: &Delivery| delivery.envelope.id == id && delivery.outcome.is_none();
+        let handled = {
             let state = locked(&presence.state);
-            if state.timed_out == Some(id)
-                && state
-                    .delivery
-                    .as_ref()
-                    .is_none_or(|again| again.envelope.id != id)
-            {
+            let mut all = state.deliveries.iter();
+            let Some(delivery) = all.find(|one| one.envelope.id == id) else {
                 let reason = format!(
                     "message {id} was ended too late (remote.handling_timeout), and has failed"
                 );
-                return Some(Event::error(None, "out-of-time", reason));
-            }
-        }
-        let is_open =
-            |delivery: &Delivery| delivery.envelope.id == id && delivery.outcome.is_none();
-        let handled = Arc::clone(
-            &locked(&presence.state)
-                .delivery
-                .as_ref()
-                .filter(|delivery| is_open(delivery))?
-                .envelope,
-        );
+                let is_late = state.timed_out.contains(&id);
+                return is_late.then(|| Event::refused_end(id, "out-of-time", reason));
+            };
+            is_open(delivery).then(|| Arc::clone(&delivery.envelope))?
+        };
         let (outcome, answer) = match outcome(&handled) {
             Ok(outcome) => (outcome, None),
             Err(Invalid(kind, reason)) => {
                 let reason = format!("`done` for message {id} was refused: {reason}");
                 (
                     Outcome::Ended(Err(ProgramFailure::lasting("agent-error", reason.clone()))),
-                    Some(Event::error(None, &kind, reason)),
+                    Some(Event::refused_end(id, &kind, reason)),
                 )
             }
         };
         presence.change(|state| {
-            state
-                .delivery
-                .as_mut()
-                .filter(|delivery| is_open(delivery))
+            let mut all = state.deliveries.iter_mut();
+            all.find(|delivery| is_open(delivery))
                 .map(|delivery| delivery.outcome = Some(outcome))
         });
         answer
     }
 
-    /// The reaction of a `done`.
-    pub(super) fn reaction(
-        &self,
-        presence: &Presence,
-        handled: &Envelope,
-        send: Vec<Outgoing>,
-    ) -> Result<Outcome, Invalid> {
-        if send.len() > SENT_MAX {
-            return Err(Invalid::new(
-                "invalid",
-                format!("it may send at most {SENT_MAX} messages"),
-            ));
-        }
-        let convert = |message| {
-            new_message(
-                message,
-                &presence.port.address,
-                Some(handled),
-                Performative::Inform,
-                self.now_ms(),
-            )
+    /// Looks at a message that a client has received.
+    fn examine(&self, state: &mut State, calls: &Arc<Calls>) -> Next {
+        let Some(mut delivery) = state.take_delivery(calls) else {
+            return Next::Offer;
         };
-        let sent = send
-            .into_iter()
-            .map(convert)
-            .collect::<Result<Vec<_>, _>>()?;
-        let bytes_max = self.parts.messages.limits().message_bytes_max;
-        if sent.iter().any(|message| message.content.len() > bytes_max) {
-            return Err(Invalid::new(
-                "too-large",
-                format!("a message has more than {bytes_max} bytes (messages.bytes_max)"),
-            ));
+        let (now, timeout) = (Instant::now(), self.parts.settings.handling_timeout);
+        let is_durable = delivery.envelope.delivery == envelope::Delivery::AtLeastOnce;
+        if let Some(active) = calls.last_active().filter(|_| !delivery.is_interrupted) {
+            delivery.deadline = delivery.deadline.max(active + timeout);
         }
-        // The commit of a reaction makes no dead letter of a message that is refused; a program learns of that when it sends.
-        for message in sent
-            .iter()
-            .filter(|message| message.receiver != Principal::Node)
-        {
-            let is_reply = message.receiver == handled.sender;
-            let route_request = RouteRequest {
-                sender: &message.sender,
-                receiver: &message.receiver,
-                delivery: message.delivery.unwrap_or(handled.delivery),
-                performative: message.performative,
-                bytes: message.content.len(),
-                conversation: message.conversation.or(Some(handled.conversation)),
-                token: None,
-                is_signed: false,
-                answers_call: is_reply && !handled.callers.is_empty(),
-            };
-            match self.parts.messages.may_send(&route_request) {
-                Ok(()) => {}
-                Err(refusal)
-                    if self
-                        .parts
-                        .messages
-                        .is_caused_by_node(&route_request, &refusal) =>
-                {
-                    return Ok(Outcome::Ended(Err(ProgramFailure::unavailable(
-                        refusal.to_string(),
-                    ))));
-                }
-                // A sender that has stopped or left is no failure of this agent.
-                Err(refusal) if is_reply && refusal.kind() != "denied" => {}
-                Err(refusal) => return Err(refusal.into()),
+        // Only a new attempt gets the results of the earlier calls from the journal.
+        let again = || {
+            let reason = "the device has lost or returned the message after it had made calls";
+            Next::End(Err(ProgramFailure::unavailable(reason.to_owned())))
+        };
+        match delivery.outcome.take() {
+            Some(Outcome::Ended(result)) => Next::End(result),
+            Some(Outcome::Returned) if calls.is_used() => again(),
+            None if delivery.is_interrupted && is_durable && calls.is_used() => again(),
+            Some(Outcome::Returned) => Next::Offer,
+            None if delivery.is_interrupted && is_durable => Next::Offer,
+            None if delivery.is_interrupted
+                && (now >= delivery.deadline || state.session.is_none()) =>
+            {
+                let reason = "the device was disconnected while it had the message: send such messages at-least-once";
+                Next::End(Err(ProgramFailure::lasting(
+                    "interrupted",
+                    reason.to_owned(),
+                )))
+            }
+            None if now >= delivery.deadline => {
+                state.timed_out.truncate(CAPACITY_MAX - 1);
+                state.timed_out.push_front(delivery.envelope.id);
+                let reason = format!(
+                    "the remote agent has not ended the message within {timeout:?} (remote.handling_timeout)"
+                );
+                self.withdraw(state, &delivery, &reason);
+                Next::End(Err(ProgramFailure {
+                    lasting: false,
+                    ..ProgramFailure::lasting("out-of-time", reason)
+                }))
+            }
+            None => {
+                let deadline = delivery.deadline;
+                state.deliveries.push(delivery);
+                Next::Wait(deadline)
             }
         }
-        Ok(Outcome::Ended(Ok(Reaction {
-            sent,
-            ..Reaction::default()
-        })))
     }
 
-    fn advance(&self, state: &mut State, envelope: &Arc<Envelope>, calls: &Arc<Calls>) -> Next {
-        let (now, is_durable) = (
-            Instant::now(),
-            envelope.delivery == envelope::Delivery::AtLeastOnce,
-        );
-        if let Some(mut delivery) = state.delivery.take() {
-            if let Some(active) = calls.last_active().filter(|_| !delivery.is_interrupted) {
-                let timeout = self.parts.settings.handling_timeout;
-                delivery.deadline = delivery.deadline.max(active + timeout);
+    /// Passes a message to a client that has room.
+    fn offer(&self, state: &mut State, envelope: &Arc<Envelope>, calls: &Arc<Calls>) -> Next {
+        let now = Instant::now();
+        let deadline = now + self.parts.settings.handling_timeout;
+        let Some((link, client)) = state.listener_for(envelope) else {
+            // A client that has returned a message listens again when it ends another.
+            let is_busy = |one: &Delivery| !one.is_interrupted;
+            if state.is_listening() || state.deliveries.iter().any(is_busy) {
+                return Next::Wait(deadline);
             }
-            // Only a new attempt gets the results of the earlier calls from the journal.
-            let again = || {
-                let reason = "the device has lost or returned the message after it had made calls";
-                Next::End(Err(ProgramFailure::unavailable(reason.to_owned())))
-            };
-            match delivery.outcome.take() {
-                Some(Outcome::Ended(result)) => return Next::End(result),
-                Some(Outcome::Returned) if calls.is_used() => return again(),
-                None if delivery.is_interrupted && is_durable && calls.is_used() => return again(),
-                Some(Outcome::Returned) => {}
-                None if delivery.is_interrupted && is_durable => {}
-                None if delivery.is_interrupted
-                    && (now >= delivery.deadline || state.session.is_none()) =>
-                {
-                    let reason = "the device was disconnected while it had the message: send such messages at-least-once";
-                    return Next::End(Err(ProgramFailure::lasting(
-                        "interrupted",
-                        reason.to_owned(),
-                    )));
-                }
-                None if now >= delivery.deadline => {
-                    state.timed_out = Some(envelope.id);
-                    let reason = format!(
-                        "the remote agent has not ended the message within {:?} (remote.handling_timeout)",
-                        self.parts.settings.handling_timeout
-                    );
-                    self.withdraw(state, &delivery, &reason);
-                    return Next::End(Err(ProgramFailure {
-                        lasting: false,
-                        ..ProgramFailure::lasting("out-of-time", reason)
-                    }));
-                }
-                None => return Next::Wait(state.delivery.insert(delivery).deadline),
-            }
-        }
-        state.deliveries += 1;
-        let Some((link, client)) = state.listener() else {
             state.is_actor_online = false;
             return state
                 .grace
                 .filter(|until| now < *until)
                 .map_or_else(|| Next::End(Err(offline())), Next::Wait);
         };
-        self.tell_client(
-            &link.node,
-            link.connection,
-            client,
-            &Event::Message {
-                message: incoming(envelope),
-                number: state.deliveries,
-            },
-        );
-        let deadline = now + self.parts.settings.handling_timeout;
+        let (message, number) = (incoming(envelope), state.last_delivery + 1);
+        let event = Event::Message { message, number };
+        self.tell_client(&link.node, link.connection, client, &event);
+        state.last_delivery = number;
         state.cause = Some(Arc::new(Envelope {
             content: Arc::default(),
             ..Envelope::clone(envelope)
         }));
-        state.delivery = Some(Delivery {
+        state.deliveries.push(Delivery {
             envelope: Arc::clone(envelope),
             client,
             deadline,
@@ -313,10 +268,10 @@ impl Devices {
                 deadline,
             ),
             outcome: None,
-            number: state.deliveries,
+            number,
             calls: Arc::clone(calls),
         });
-        Next::Wait(deadline)
+        Next::Delivered
     }
 
     /// Tells a client that has made calls that its attempt has ended, so that the errors of these calls cannot become its result.
@@ -341,20 +296,27 @@ impl Devices {
             presence: &presence,
             calls,
         };
-        // That of a reaction which the actor has given up.
-        locked(&presence.state).delivery = None;
+        let mut first_in_line = Some(presence.first_in_line.lock().await);
         loop {
             let changed = presence.changed.notified();
-            let next = self.advance(&mut locked(&presence.state), envelope, calls);
+            let next = match first_in_line {
+                Some(_) => self.offer(&mut locked(&presence.state), envelope, calls),
+                None => self.examine(&mut locked(&presence.state), calls),
+            };
             match next {
                 Next::End(result) => return result,
                 Next::Wait(until) => drop(timeout_at(until, changed).await),
+                Next::Offer => {
+                    presence.changed.notify_waiters();
+                    first_in_line = Some(presence.first_in_line.lock().await);
+                }
+                Next::Delivered => first_in_line = None,
             }
         }
     }
 }
 
-/// Withdraws a delivery that has not ended when it is dropped.
+/// Withdraws a delivery that has not ended when it is dropped, and leaves its place to the next one.
 struct UnderWay<'a> {
     devices: &'a Devices,
     presence: &'a Presence,
@@ -364,11 +326,12 @@ struct UnderWay<'a> {
 impl Drop for UnderWay<'_> {
     fn drop(&mut self) {
         let mut state = locked(&self.presence.state);
-        let is_own = |delivery: &mut Delivery| Arc::ptr_eq(&delivery.calls, self.calls);
-        if let Some(delivery) = state.delivery.take_if(is_own) {
+        if let Some(delivery) = state.take_delivery(self.calls) {
             let fault = self.calls.fault().map(|fault| fault.reason);
             let reason = fault.as_deref().unwrap_or("the node has ended the attempt");
             self.devices.withdraw(&state, &delivery, reason);
         }
+        drop(state);
+        self.presence.changed.notify_waiters();
     }
 }

@@ -39,7 +39,8 @@ impl RemoteInstance {
                 Ok(host) => Calls::new(host),
                 Err(fault) => return without_calls(Err(fault)),
             };
-        let delivered = devices.deliver(&self.order.address, &envelope, &calls);
+        let agent = self.order.address.without_entity();
+        let delivered = devices.deliver(&agent, &envelope, &calls);
         let result = calls.unless_fault(delivered).await;
         calls.abandon();
         // SECURITY: the next attempt must find the results of the open calls. Otherwise a device could repeat an approved call by
@@ -98,7 +99,7 @@ impl Programs for WithDevices {
                 .parts
                 .messages
                 .routes()
-                .get(&order.address)
+                .get(&order.address.without_entity())
                 .and_then(|port| devices.presence(&port));
         }
         let instance: Box<dyn Instance> = Box::new(RemoteInstance {

@@ -114,9 +114,9 @@ impl Devices {
                     let Some(link) = state.link_of(&work.from, connection) else {
                         return;
                     };
-                    link.listeners.retain(|listener| *listener != id);
+                    link.listeners.retain(|(listener, _)| *listener != id);
                     state
-                        .delivery
+                        .deliveries
                         .iter_mut()
                         .for_each(|delivery| delivery.leave(id));
                 }),
@@ -165,12 +165,14 @@ impl Devices {
         client: &Client,
         request: Request,
     ) -> Option<Event> {
-        let listen = |is_listening: bool| {
+        let listen = |capacity: Option<usize>| {
             presence.change(|state| {
                 let link = state.link_of(&client.node, client.connection)?;
                 let had_listener = !link.listeners.is_empty();
-                link.listeners.retain(|listener| *listener != client.id);
-                link.listeners.extend(is_listening.then_some(client.id));
+                link.listeners
+                    .retain(|(listener, _)| *listener != client.id);
+                link.listeners
+                    .extend(capacity.map(|most| (client.id, most)));
                 if had_listener && link.listeners.is_empty() {
                     state.expect_listener();
                 }
@@ -236,14 +238,15 @@ impl Devices {
                     .map_or_else(failed(r#ref), |()| Event::End { r#ref }),
             ),
             Request::Resume { r#ref } => {
-                let state = locked(&presence.state);
-                state.delivery.as_ref()?.calls.resume(client.id, r#ref);
+                for delivery in &locked(&presence.state).deliveries {
+                    delivery.calls.resume(client.id, r#ref);
+                }
                 None
             }
-            Request::Listen => listen(true),
-            Request::Pause => listen(false),
+            Request::Listen { capacity } => listen(Some(capacity.map_or(1, usize::from))),
+            Request::Pause => listen(None),
             Request::Return { id } => {
-                listen(false).or_else(|| self.end_delivery(presence, id, |_| Ok(Outcome::Returned)))
+                listen(None).or_else(|| self.end_delivery(presence, id, |_| Ok(Outcome::Returned)))
             }
             Request::Fail { id, reason, retry } => {
                 self.end_delivery(presence, id, |_| Ok(Outcome::failed(&reason, retry)))
@@ -273,12 +276,9 @@ impl Devices {
         {
             return Err(Invalid::new("denied", reason.text()));
         }
-        let cause = message.cause.and_then(|id| {
-            locked(&presence.state)
-                .cause
-                .clone()
-                .filter(|cause| cause.id == id)
-        });
+        let cause = message
+            .cause
+            .and_then(|id| locked(&presence.state).delivered(id));
         Ok((
             new_message(message, &port.address, None, performative, self.now_ms())?,
             cause,

@@ -120,7 +120,7 @@ impl Devices {
             );
         }
         state
-            .delivery
+            .deliveries
             .iter_mut()
             .for_each(|delivery| delivery.resume(record.session));
         state.link = Some(Link {

@@ -94,6 +94,7 @@ pub(crate) async fn create_enrollment_token(call: &Call) -> Answer<Plan<'_>> {
         services: given_or(services(&new.services)?, kept.services),
         topics: given_or(set_of("topic", &new.topics, TOPICS_MAX)?, kept.topics),
         protocols: given_or(protocols(&new.protocols)?, kept.protocols),
+        has_entities: new.entities || kept.has_entities,
     };
     let terms = TokenTerms {
         name: label,
@@ -270,6 +271,7 @@ fn shape(terms: &TokenTerms) -> EnrollmentToken {
         services: words(&terms.settings.services),
         topics: words(&terms.settings.topics),
         protocols: words(&terms.settings.protocols),
+        entities: terms.settings.has_entities,
         uses: 0,
         max_uses: terms.uses_max.into(),
         created_at: rfc3339_ms(terms.created_ms),

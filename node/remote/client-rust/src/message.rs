@@ -140,7 +140,7 @@ pub struct Message {
     pub performative: String,
     /// `TENANT/AGENT`, `operator:NAME` or `node`.
     pub sender: String,
-    /// `TENANT/AGENT`.
+    /// `TENANT/AGENT`, or `TENANT/AGENT/ID` for an entity.
     pub receiver: String,
     /// The id of its conversation.
     pub conversation: String,
@@ -168,6 +168,11 @@ impl Message {
     /// The content as UTF-8, with U+FFFD for invalid bytes.
     pub fn text(&self) -> Cow<'_, str> {
         String::from_utf8_lossy(&self.content)
+    }
+
+    /// The id of the entity that receives it: `alice` for `acme/chat/alice`.
+    pub fn entity(&self) -> Option<&str> {
+        self.receiver.splitn(3, '/').nth(2)
     }
 }
 

@@ -8,6 +8,7 @@ mod calls;
 
 use std::{
     collections::{BTreeMap, VecDeque},
+    num::NonZeroUsize,
     time::Duration,
 };
 
@@ -15,7 +16,8 @@ use bytes::Bytes;
 use caxton_capabilities::{MessageId, hex::hex};
 
 use crate::protocol::{
-    Attempt, CALL_TIMEOUT_MS, Event, Incoming, OPEN_REQUESTS_MAX, Request, line, random,
+    Attempt, CALL_TIMEOUT_MS, CAPACITY_MAX, Event, Incoming, OPEN_REQUESTS_MAX, Request, line,
+    random,
 };
 
 pub(super) type ProgramId = u64;
@@ -27,8 +29,8 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
 const CALL_MARGIN: Duration = Duration::from_millis(500);
 /// Requests that wait for a connection or a place. Then programs are no longer read.
 const WAITING_MAX: usize = 64;
-/// Messages that are remembered. There are several only after timeouts.
-const REMEMBERED_MAX: usize = 16;
+/// Ended messages that are remembered, besides one for each that the device can have at once.
+const REMEMBERED_MAX: usize = 15;
 
 #[derive(Debug)]
 pub(super) enum Effect {
@@ -81,14 +83,14 @@ enum Handling {
     By(Handler),
     /// The program still has it, but its end has no effect. With the reason.
     Withdrawn(ProgramId, String),
-    Done(Bytes),
+    Done(ProgramId, Bytes),
 }
 
 impl Handling {
     const fn program(&self) -> Option<ProgramId> {
         match self {
             Self::By(Handler { program, .. }) | Self::Withdrawn(program, _) => Some(*program),
-            Self::Done(_) => None,
+            Self::Done(..) => None,
         }
     }
 }
@@ -102,9 +104,11 @@ pub(super) struct Switchboard {
     last_ref: u64,
     open: BTreeMap<u64, Open>,
     waiting: BTreeMap<u64, Open>,
-    /// The last one receives the messages.
+    /// The last one without a message receives the next.
     listeners: Vec<ProgramId>,
     handled: VecDeque<(MessageId, Handling)>,
+    /// The highest capacity so far. The gateway can miss the ends of so many messages.
+    most_at_once: usize,
     /// The program that has last ended a message.
     last_ender: Option<ProgramId>,
     /// Whether a message was returned because no listener was free: one may still have a message that has timed out.
@@ -170,7 +174,7 @@ impl Switchboard {
                 self.call(program, program, request, now)
             }
             &mut Request::Resume { r#ref } => self.resume(program, r#ref),
-            Request::Listen => self.set_listening(program, true),
+            Request::Listen { .. } => self.set_listening(program, true),
             Request::Pause => self.set_listening(program, false),
             &mut (Request::Done { id, .. } | Request::Fail { id, .. } | Request::Return { id }) => {
                 self.end(program, id, &request)
@@ -186,16 +190,35 @@ impl Switchboard {
     }
 
     fn set_listening(&mut self, program: ProgramId, is_listening: bool) {
-        let was_listening = self.is_listening();
+        let before = self.listeners.len();
         self.listeners.retain(|other| *other != program);
         self.listeners.extend(is_listening.then_some(program));
-        if was_listening != self.is_listening() || (is_listening && self.is_held_back) {
-            self.send(line(if is_listening {
-                &Request::Listen
-            } else {
-                &Request::Pause
-            }));
+        self.most_at_once = self
+            .listeners
+            .len()
+            .max(self.most_at_once)
+            .min(CAPACITY_MAX);
+        if before > 0 && !self.is_listening() {
+            self.send(line(&Request::Pause));
+        } else if before != self.listeners.len() || (is_listening && self.is_held_back) {
+            self.listen();
         }
+    }
+
+    /// Tells the gateway how many programs listen, if any does.
+    fn listen(&mut self) {
+        if let Some(count) = NonZeroUsize::new(self.listeners.len()) {
+            let capacity = Some(count).filter(|count| count.get() > 1);
+            self.send(line(&Request::Listen { capacity }));
+        }
+    }
+
+    /// Keeps the line that has ended a message, and forgets the oldest ones.
+    fn remember(&mut self, id: MessageId, program: ProgramId, done: Bytes) {
+        self.handled.push_front((id, Handling::Done(program, done)));
+        let mut room = 0..REMEMBERED_MAX + self.most_at_once;
+        self.handled
+            .retain(|(_, handling)| handling.program().is_some() || room.next().is_some());
     }
 
     fn end(&mut self, program: ProgramId, id: MessageId, request: &Request) {
@@ -213,8 +236,8 @@ impl Switchboard {
                 ),
             );
         };
-        if std::mem::take(&mut self.is_held_back) && self.is_listening() {
-            self.send(line(&Request::Listen));
+        if std::mem::take(&mut self.is_held_back) {
+            self.listen();
         }
         if matches!(handling, Handling::Withdrawn(..)) {
             return;
@@ -231,13 +254,12 @@ impl Switchboard {
             }));
         }
         if matches!(request, Request::Done { .. }) {
-            self.handled
-                .push_front((id, Handling::Done(ending.clone())));
+            self.remember(id, program, ending.clone());
         }
         self.send(ending);
         // It implies a pause, and another program may listen.
-        if matches!(request, Request::Return { .. }) && self.is_listening() {
-            self.send(line(&Request::Listen));
+        if matches!(request, Request::Return { .. }) {
+            self.listen();
         }
     }
 
@@ -276,14 +298,21 @@ impl Switchboard {
             Event::Reset => self.reset(self.line_bytes_max, now),
             Event::Message { message, number } => self.deliver(&message, number, received),
             Event::Withdrawn { attempt, reason } => self.withdraw(attempt, &reason),
-            // It refuses the last `done`, which must not be repeated.
-            Event::Error { r#ref: None, .. } => {
-                self.handled
-                    .retain(|(_, handling)| handling.program().is_some());
-                self.effects.extend(
-                    self.last_ender
-                        .map(|program| Effect::ToProgram(program, received)),
-                );
+            // It refuses a `done`, which must not be repeated. A gateway of 0.1 does not say which.
+            Event::Error {
+                r#ref: None, id, ..
+            } => {
+                let mut ender = self.last_ender;
+                self.handled.retain(|(known, handling)| match handling {
+                    Handling::Done(program, _) if id == Some(*known) => {
+                        ender = Some(*program);
+                        false
+                    }
+                    Handling::Done(..) => id.is_some(),
+                    Handling::By(_) | Handling::Withdrawn(..) => true,
+                });
+                self.effects
+                    .extend(ender.map(|program| Effect::ToProgram(program, received)));
             }
             mut answer => {
                 let is_last = !matches!(answer, Event::Head { .. } | Event::Data { .. });
@@ -318,7 +347,7 @@ impl Switchboard {
             .find(|(known, handling)| *known == id && !matches!(handling, Handling::Withdrawn(..)));
         match (known, listener) {
             (Some((_, Handling::By(handler))), _) => handler.number = number,
-            (Some((_, Handling::Done(done))), _) => {
+            (Some((_, Handling::Done(_, done))), _) => {
                 let done = done.clone();
                 self.send(done);
             }
@@ -333,7 +362,6 @@ impl Switchboard {
                     is_durable: message.delivery == "at-least-once",
                     has_called: false,
                 };
-                self.handled.truncate(REMEMBERED_MAX - 1);
                 self.handled.push_front((id, Handling::By(handler)));
                 self.effects.push(Effect::ToProgram(program, received));
             }
@@ -363,12 +391,14 @@ impl Switchboard {
             }
         }
         // A message that is not durable is not delivered again, and may still wait for its end.
-        if let Some((_, Handling::Done(done))) = self.handled.front() {
-            self.send(done.clone());
+        let ended = self.handled.iter().filter_map(|(_, one)| match one {
+            Handling::Done(_, done) => Some(done.clone()),
+            Handling::By(_) | Handling::Withdrawn(..) => None,
+        });
+        for done in ended.take(self.most_at_once).collect::<Vec<_>>() {
+            self.send(done);
         }
-        if self.is_listening() {
-            self.send(line(&Request::Listen));
-        }
+        self.listen();
         self.flush();
     }
 

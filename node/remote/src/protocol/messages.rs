@@ -1,6 +1,6 @@
 //! The lines with which an agent sends and receives messages: the same on QUIC, the local socket and the WebSocket.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, num::NonZeroUsize};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use caxton_capabilities::{Address, ConversationId, MessageId, Performative, Principal, TraceId};
@@ -9,6 +9,8 @@ use serde_json::Value;
 
 /// Requests that a client may have without an answer.
 pub const OPEN_REQUESTS_MAX: usize = 64;
+/// Messages that a device can have at once. Each can then have a response and a part open.
+pub const CAPACITY_MAX: usize = OPEN_REQUESTS_MAX / 2;
 /// The default timeout of an `ask`.
 pub const CALL_TIMEOUT_MS: u64 = 30_000;
 /// The kind of error for a call whose attempt has ended.
@@ -169,7 +171,11 @@ pub enum Request {
     Resume {
         r#ref: u64,
     },
-    Listen,
+    Listen {
+        /// How many messages the client handles at once; one if absent.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        capacity: Option<NonZeroUsize>,
+    },
     Pause,
     Done {
         id: MessageId,
@@ -251,6 +257,7 @@ fn invalid_field(line: &[u8]) -> Option<String> {
         });
     let is_invalid = |(name, value): &(&String, &Value)| match name.as_str() {
         "ref" | "timeout_ms" => !value.is_u64(),
+        "capacity" => NonZeroUsize::deserialize(*value).is_err(),
         "id" => MessageId::deserialize(*value).is_err(),
         "key" | "service" | "reason" | "path" | "content" | "content_type" => !value.is_string(),
         "retry" => !value.is_boolean(),
@@ -308,6 +315,9 @@ pub enum Event {
     Error {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         r#ref: Option<u64>,
+        /// The message whose end it refuses.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        id: Option<MessageId>,
         kind: String,
         reason: String,
     },
@@ -321,8 +331,20 @@ impl Event {
     pub fn error(r#ref: Option<u64>, kind: &str, reason: impl ToString) -> Self {
         Self::Error {
             r#ref,
+            id: None,
             kind: kind.to_owned(),
             reason: reason.to_string(),
+        }
+    }
+
+    /// The error for a `done` or `fail`.
+    #[must_use]
+    pub fn refused_end(id: MessageId, kind: &str, reason: String) -> Self {
+        Self::Error {
+            r#ref: None,
+            id: Some(id),
+            kind: kind.to_owned(),
+            reason,
         }
     }
 
@@ -381,6 +403,7 @@ mod tests {
                 "`timeout_ms`: ",
             ),
             (r#"{"type": "done", "id": "7"}"#, "`id`: "),
+            (r#"{"type": "listen", "capacity": 0}"#, "`capacity`: "),
         ] {
             let answer = format!("{:?}", Request::parse(line.as_bytes()).unwrap_err());
             assert!(answer.contains(field), "{answer}");

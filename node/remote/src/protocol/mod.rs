@@ -16,8 +16,8 @@ pub(crate) use enrolment::{EnrollLine, proof_bytes};
 pub use lines::line;
 pub(crate) use lines::{Lines, base64_bytes, write_line};
 pub use messages::{
-    Attempt, CALL_TIMEOUT_MS, Content, Event, Incoming, OPEN_REQUESTS_MAX, Outgoing, Request,
-    WITHDRAWN,
+    Attempt, CALL_TIMEOUT_MS, CAPACITY_MAX, Content, Event, Incoming, OPEN_REQUESTS_MAX, Outgoing,
+    Request, WITHDRAWN,
 };
 
 /// The UDP port of gateways.

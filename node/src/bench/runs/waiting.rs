@@ -124,7 +124,7 @@ impl Jobs {
     async fn deploy(rig: &Rig, server: SocketAddr) -> Result<Self, BenchError> {
         let agent = address("bench", "jobs")?;
         rig.deploy_with(None, &agent, "script", |deployment| {
-            super::allow_calls(deployment, server, super::JOURNAL_BYTES);
+            super::allow_calls(deployment, server, caxton_capabilities::JOURNAL_BYTES);
             deployment.entities = Some(EntityTerms {
                 max: *EntityTerms::MAX.end(),
                 idle_after_ms: 1_000,

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use caxton_capabilities::JOURNAL_BYTES;
+
 use crate::{error::CliError, exit::Exit, explain};
 
-/// The limit that gives an agent a journal, and its value unless the deployment names one.
+/// The limit that gives an agent a journal.
 const JOURNAL_LIMIT: &str = "journal_bytes";
-const JOURNAL_BYTES: u64 = 32 << 20;
 
 pub(super) fn set_journal(limits: &mut BTreeMap<String, u64>, has_journal: bool) {
     let named = limits

@@ -90,6 +90,11 @@ class Message:
         )
 
     @property
+    def entity(self) -> str | None:
+        """The id of the entity that receives this message: `alice` for `acme/chat/alice`."""
+        return next(iter(self.receiver.split("/", 2)[2:]), None)
+
+    @property
     def text(self) -> str:
         """The content as UTF-8."""
         return self.content.decode()

@@ -41,7 +41,7 @@ impl Switchboard {
                 let error = Event::error(Some(r#ref), WITHDRAWN, reason);
                 return self.tell(program, &error);
             }
-            Some((_, Handling::Done(_))) | None => None,
+            Some((_, Handling::Done(..))) | None => None,
         };
         let attempt = *attempt;
         self.enqueue(Open {

@@ -205,7 +205,7 @@ fn withdrawn_message_goes_to_another_program() {
     }
     deliver(&mut board);
     board.leave(2);
-    assert_eq!(types(&mut board), ["1 message"]);
+    assert_eq!(types(&mut board), ["1 message", "0 listen"]);
 }
 
 #[test]
@@ -219,4 +219,55 @@ fn call_without_a_connection_withdraws_its_message() {
     part(&mut board, 1);
     board.reset(Some(1_000), Duration::ZERO);
     assert_eq!(types(&mut board), ["1 withdrawn", "1 error", "0 listen"]);
+}
+
+fn id(number: ProgramId) -> String {
+    format!("msg_{number:026}")
+}
+
+/// Programs 1 to `count`, of which each has the message with its number.
+fn busy(count: ProgramId) -> Switchboard {
+    let mut board = Switchboard::default();
+    board.reset(Some(1_000), Duration::ZERO);
+    for program in 1..=count {
+        request(&mut board, program, json!({"type": "listen"}));
+        deliver_with(&mut board, &id(program));
+    }
+    board
+}
+
+#[test]
+fn capacity_is_the_number_of_listeners_and_each_can_end_its_message() {
+    let mut board = busy(30);
+    let lines = sent(&mut board);
+    assert_eq!(lines[0], (0, json!({"type": "listen"})));
+    assert_eq!(lines[58], (0, json!({"type": "listen", "capacity": 30})));
+    for program in 1..=30 {
+        let done = json!({"type": "done", "id": id(program)});
+        request(&mut board, program, done.clone());
+        assert_eq!(sent(&mut board), [(0, done)]);
+    }
+    board.reset(Some(1_000), Duration::ZERO);
+    let mut repeated = vec!["0 done"; 30];
+    repeated.push("0 listen");
+    assert_eq!(types(&mut board), repeated);
+    board.leave(7);
+    let fewer = json!({"type": "listen", "capacity": 29});
+    assert_eq!(sent(&mut board), [(0, fewer)]);
+}
+
+#[test]
+fn refusal_of_a_done_reaches_its_own_program() {
+    let mut board = busy(2);
+    for program in [1, 2] {
+        let done = json!({"type": "done", "id": id(program)});
+        request(&mut board, program, done);
+    }
+    sent(&mut board);
+    let refusal = json!({"type": "error", "id": id(1), "kind": "denied", "reason": ""});
+    board.event(line(&refusal), Duration::ZERO);
+    assert_eq!(types(&mut board), ["1 error"]);
+    board.reset(Some(1_000), Duration::ZERO);
+    let lines = sent(&mut board);
+    assert_eq!((lines.len(), &lines[0].1["id"]), (2, &json!(id(2))));
 }
