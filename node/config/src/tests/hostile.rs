@@ -67,7 +67,7 @@ proptest! {
 }
 
 #[test]
-fn largest_hostile_files_are_checked_quickly() {
+fn time_for_a_hostile_file_grows_with_its_size_only() {
     let fill = |piece: &str| piece.repeat((1 << 20) / piece.len());
     let mut anchors = "a: &a [x]\n".to_owned();
     (0..40_000).for_each(|number| anchors += &format!("k{number}: [*a, *a]\n"));
@@ -99,11 +99,14 @@ fn largest_hostile_files_are_checked_quickly() {
         anchors,
         distinct,
     ] {
-        let start = cpu_time();
-        read(text.clone());
-        let took = cpu_time().saturating_sub(start);
-        // A quadratic parser would take hours. The bound leaves room for the quick build.
-        assert!(took.as_secs() < 10, "{took:?} for {:?}", text.get(..8));
+        let [part, whole] = [text.len() / 32, text.len()].map(|bytes| {
+            let start = cpu_time();
+            read(text.split_at(text.floor_char_boundary(bytes)).0.to_owned());
+            cpu_time().saturating_sub(start)
+        });
+        // A linear parser takes 32 times as long, and a quadratic one 1,024 times. The clock counts in steps of 10 ms.
+        let most = 200 * (part + Duration::from_millis(10));
+        assert!(whole < most, "{part:?}, {whole:?} for {:?}", text.get(..8));
     }
 }
 
