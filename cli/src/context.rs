@@ -68,6 +68,7 @@ impl Environment {
                     "HOME"
                         | "XDG_CONFIG_HOME"
                         | "XDG_DATA_HOME"
+                        | "XDG_STATE_HOME"
                         | "SHELL"
                         | "PAGER"
                         | "TERM"

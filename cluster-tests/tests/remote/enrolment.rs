@@ -305,3 +305,16 @@ fn enrolment_beyond_a_quota_does_not_use_the_token() -> Result<()> {
     assert_eq!(node.json("enroll-token list")?["items"][0]["uses"], 1);
     Ok(())
 }
+
+#[test]
+fn folder_follows_xdg_state_home_unless_the_device_is_in_the_home_folder() -> Result<()> {
+    let mut device = Device::new(Vec::new())?;
+    let state = device.home.path().join("state");
+    device.home.set("XDG_STATE_HOME", state.to_string_lossy());
+    for folder in [state.join("caxton/device"), device.folder()] {
+        let error = device.home.run(["agent", "status"])?.stderr;
+        assert!(error.contains(&*folder.to_string_lossy()), "{error}");
+        std::fs::create_dir_all(device.folder())?;
+    }
+    Ok(())
+}

@@ -97,8 +97,12 @@ impl Settings {
                 .filter(|value| !value.is_empty())
                 .map(PathBuf::from)
         };
-        let state =
-            variable("XDG_STATE_HOME").or_else(|| Some(variable("HOME")?.join(".local/state")));
+        let at_home = variable("HOME").map(|home| home.join(".local/state"));
+        // 0.1 has ignored the variable, so its devices are in the home folder.
+        let has_device = |state: &PathBuf| state.join("caxton/device").exists();
+        let state = variable("XDG_STATE_HOME")
+            .filter(|named| has_device(named) || !at_home.as_ref().is_some_and(has_device))
+            .or(at_home);
         let folder = flags
             .dir
             .clone()
