@@ -75,6 +75,7 @@ async fn programs_share_the_messages_and_each_entity_keeps_its_order() -> Result
         Ok((shown["active_entities"] == 0).then_some(()))
     })
     .await?;
+    assert_eq!(node.json("agent show pool")?["mailbox"], 2 * ENTITIES);
 
     device.connect(&[]).await?;
     let mut programs = listeners(&device, 4).await?;

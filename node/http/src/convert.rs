@@ -17,7 +17,7 @@ use caxton_actors::{
     supervision::ChildState,
 };
 use caxton_api::types;
-use caxton_capabilities::Reason;
+use caxton_capabilities::{Reason, Shard};
 use jiff::Timestamp;
 
 use crate::{app::App, remote::facts::device_of};
@@ -116,8 +116,16 @@ fn local_agent(app: &App, record: &AgentRecord) -> types::Agent {
     let state = agent_state(app, record, port.as_deref());
     let read = |counter: fn(&AgentPort) -> u64| port.as_deref().map_or(0, counter);
     let (mailbox, mailbox_max) = port.as_ref().map_or((0, 0), |port| port.queued());
-    let waiting = app.waiting(record.partition, record.id);
+    let mut waiting = app.waiting(record.partition, record.id);
     let version = record.current_version();
+    // Its shards are in its ledger, and their messages wait for the same device.
+    if record.is_sharded
+        && version.is_some_and(Version::is_remote)
+        && let Ok(ledger) = app.ledger(record.partition)
+    {
+        let in_shard = |shard: Shard| ledger.waiting_in_shard(shard.id(record.id)).ok();
+        waiting += Shard::all().filter_map(in_shard).sum::<u64>();
+    }
     let nothing = BTreeMap::new();
     let trust = app.tree.trust.now();
     let suspended = trust

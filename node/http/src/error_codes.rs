@@ -138,7 +138,7 @@ impl From<Refusal> for Failure {
             }
             Refusal::NoEntities(entity) => Self::new(codes::CONFLICT, text)
                 .reason(Reason::NoEntities)
-                .remedy("deploy the agent with --entities, or send to its address without an id")
+                .remedy("send to its address without an id, or deploy it with --entities; enrol a remote agent again, with a token that has --entities")
                 .command(format!("caxton agent show {}", entity.without_entity())),
             Refusal::EntityLimit(entity) => Self::new(codes::CONFLICT, text)
                 .reason(Reason::EntityLimit)

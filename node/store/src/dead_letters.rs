@@ -189,6 +189,14 @@ impl StoredLedger {
         self.read(|reader| reader.waiting_count(agent))
     }
 
+    /// The same for the entities of a shard, counted up to a sixteenth of that.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    pub fn waiting_in_shard(&self, shard: AgentId) -> Result<u64, LedgerError> {
+        self.read(|reader| reader.waiting_in_shard(shard))
+    }
+
     /// The disk space that its idempotency keys count as.
     ///
     /// # Errors

@@ -18,6 +18,27 @@ use crate::{
     },
 };
 
+/// The bounds of the mailboxes of a shard's entities. Others can be among them.
+fn mailboxes_of(shard: AgentId) -> [IdKey; 2] {
+    [0, 0xff].map(|filler| {
+        let mut key: IdKey = [filler; 16];
+        [key[0], key[1]] = EntityRef::key_prefix(shard);
+        key
+    })
+}
+
+/// The entity of this shard for which a pending message waits.
+fn receiver_in(agent: AgentId, mailbox: IdKey, row: &[u8]) -> Option<EntityId> {
+    let (_, _, _, Principal::Agent(receiver), _) = head(row)? else {
+        return None;
+    };
+    let entity = EntityRef {
+        agent,
+        id: receiver.entity?,
+    };
+    (agent_key(entity.key()) == mailbox).then_some(entity.id)
+}
+
 /// The id at the end of a row's name.
 fn id_in(name: &str, start: usize) -> Result<EntityId, RowError> {
     let id = name.get(start..).and_then(|id| id.parse().ok());
@@ -88,6 +109,30 @@ impl Reader<'_> {
         Ok(found)
     }
 
+    /// The number of unsettled messages for the entities of a shard, up to a limit that bounds the time.
+    pub(crate) fn waiting_in_shard(&self, shard: AgentId) -> Result<u64, ReadError> {
+        const ROWS_MAX: usize = 6_250;
+        const BYTES_MAX: usize = 32 << 20;
+        let [first, last] = mailboxes_of(shard);
+        let keys = (
+            Bound::Included(pending_key(&first, 0)),
+            Bound::Included(pending_key(&last, u64::MAX)),
+        );
+        let waiting =
+            self.select(|tables| tables.pending.excerpt(keys, Order::Ascending, ROWS_MAX))?;
+        let (mut count, mut bytes) = (0, 0);
+        for row in waiting.rows()? {
+            let (key, row) = row?;
+            let (mailbox, _) = split_pending_key(&key);
+            count += u64::from(receiver_in(shard, mailbox, row.value()).is_some());
+            bytes += row.value().len();
+            if bytes > BYTES_MAX {
+                break;
+            }
+        }
+        Ok(count)
+    }
+
     pub(crate) fn find_entities(
         &self,
         agent: AgentId,
@@ -126,11 +171,7 @@ impl Reader<'_> {
         cursor: Option<&str>,
         limit: usize,
     ) -> Result<EntityPage, ReadError> {
-        let [first, last] = [0, 0xff].map(|filler| {
-            let mut key: IdKey = [filler; 16];
-            [key[0], key[1]] = EntityRef::key_prefix(agent);
-            key
-        });
+        let [first, last] = mailboxes_of(agent);
         let mut next = Some(
             cursor
                 .and_then(|id| id.parse().ok())
@@ -158,12 +199,7 @@ impl Reader<'_> {
                 break;
             };
             let (mailbox, _) = split_pending_key(&key);
-            if let Some((_, _, _, Principal::Agent(receiver), _)) = head(row.value())
-                && let Some(entity) = receiver.entity.map(|id| EntityRef { agent, id })
-                && agent_key(entity.key()) == mailbox
-            {
-                ids.push(entity.id);
-            }
+            ids.extend(receiver_in(agent, mailbox, row.value()));
             next = after_agent(&mailbox);
         }
         let next = next.map(|key| agent_of(&key).to_string());
