@@ -105,9 +105,9 @@ export class External {
   }
 
   /** @type {ExternalHost['embed']} */
-  embed(model, texts) {
+  embed(model, texts, dimensions) {
     this.#admit(ModelError);
-    return this.#outside.models.embed(model, texts);
+    return this.#outside.models.embed(model, texts, dimensions);
   }
 
   /** @type {ExternalHost['nextPiece']} */

@@ -29,11 +29,12 @@ export class Models {
     this.#models.set(model, script(responders));
   }
 
-  /** @param {string} model @param {string[]} texts */
-  embed(model, texts) {
+  /** @param {string} model @param {string[]} texts @param {number | undefined} dimensions */
+  embed(model, texts, dimensions) {
+    if (texts.length < 1 || texts.length > 2048) throw new ModelError('invalid', 'embeddings need 1 to 2048 texts');
     const embed = this.embedders.get(model);
     if (!embed) throw new ModelError('denied', `model \`${model}\` has no embeddings; \`node.onEmbed\` adds them`);
-    return texts.map((text) => Float32Array.from(embed(text)));
+    return texts.map((text) => Float32Array.from(embed(text)).slice(0, dimensions));
   }
 
   /** @param {import('../src/models.js').RawPrompt} raw @returns {Answer} */
@@ -42,9 +43,10 @@ export class Models {
     const prompt = { ...raw, tools: raw.tools.map(toolOf) };
     if (options?.toolChoice !== undefined) prompt.toolChoice = options.toolChoice;
     if (options?.schema !== undefined) prompt.schema = JSON.parse(options.schema);
+    checkOptions(prompt);
     for (const [index, url] of options?.images ?? []) {
       const turn = prompt.turns[index];
-      if (turn.role !== 'user' || !/^data:.*?;base64,/.test(url)) {
+      if (turn.role !== 'user' || !/^data:image\/.*?;base64,[A-Za-z0-9+/=]*$/.test(url)) {
         throw new ModelError('invalid', 'an image must be in a turn of the user, as a `data:` URL in base 64');
       }
       turn.images = [...(turn.images ?? []), url];
@@ -75,6 +77,15 @@ export class Models {
 
 /** The words of a text, each with the white space after it. @param {string} text */
 const wordsOf = (text) => text.match(/\s*\S+\s*|\s+/g) ?? [];
+
+/** @param {Prompt} prompt */
+function checkOptions({ tools, toolChoice = 'auto', schema = {} }) {
+  const choices = ['auto', 'none', ...tools.flatMap(({ name }) => [name, 'required'])];
+  if (!choices.includes(toolChoice)) throw new ModelError('invalid', 'the choice of a tool needs that tool in the prompt');
+  if (typeof schema !== 'object' || schema === null || Array.isArray(schema)) {
+    throw new ModelError('invalid', 'the schema of the completion is not a JSON object');
+  }
+}
 
 /** Providers refuse a prompt unless the results of tool calls directly follow them. @param {Prompt['turns']} turns */
 function checkTurns(turns) {

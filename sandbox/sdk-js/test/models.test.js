@@ -202,6 +202,9 @@ test('prompt has its images, choice and schema, and a URL of an image is refused
     complete('chat', [{ role: 'user', text: 'a', images }], { system: 's', toolChoice: 'none', schema: SCHEMA });
     const linked = () => complete('chat', [{ role: 'user', text: 'a', images: ['https://example.test/a.png'] }]);
     assert.throws(linked, { kind: 'invalid' });
+    for (const options of [{ toolChoice: 'required' }, { toolChoice: 'a/b' }, { schema: [1] }]) {
+      assert.throws(() => complete('chat', 'a', options), { kind: 'invalid' });
+    }
   }, message());
   const [{ turns, toolChoice, schema }] = node.prompted;
   assert.deepEqual([turns[1].images, toolChoice, schema], [images, 'none', SCHEMA]);
@@ -213,5 +216,7 @@ test('each text gets its vector', () => {
   node.deliver(() => {
     assert.deepEqual(embed('small', ['a', 'bc']).flat(), [1, 0.5, 2, 0.5]);
     assert.throws(() => embed('other', ['a']), { kind: 'denied' });
+    assert.throws(() => embed('small', []), { kind: 'invalid' });
+    assert.deepEqual(embed('small', ['a'], { dimensions: 1 }), [[1]]);
   }, message());
 });

@@ -233,6 +233,8 @@ def test_prompt_has_its_images_choice_and_schema_and_a_url_of_an_image_is_refuse
     def linked() -> None:
         with pytest.raises(ModelError, match="base 64"):
             complete("chat", [Turn("user", "a", images=["https://example.test/a.png"])])
+        with pytest.raises(ModelError, match="needs that tool"):
+            complete("chat", "a", tool_choice="required")
 
     in_reaction(node, linked)
 
@@ -241,5 +243,6 @@ def test_each_text_gets_its_vector() -> None:
     node = Node()
     node.on_embed("small", lambda text: [len(text), 0.5])
     assert in_reaction(node, lambda: embed("small", ["a", "bc"])) == [[1, 0.5], [2, 0.5]]
+    assert in_reaction(node, lambda: embed("small", ["a"], dimensions=1)) == [[1]]
     with pytest.raises(TypeError, match="not one text"):
         in_reaction(node, lambda: embed("small", "a"))

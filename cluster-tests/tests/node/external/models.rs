@@ -87,6 +87,11 @@ async fn options_reach_the_provider_with_the_next_prompt_only() -> Result<()> {
             "auto https://example.test/a.png {}",
             "an image must be in the request",
         ),
+        (
+            "auto data:text/plain;base64,AA== {}",
+            "an image needs a type",
+        ),
+        ("auto data:image/png;base64,!! {}", "an image needs a type"),
         ("auto data:image/png;base64,AA== []", "is not a JSON object"),
         (
             "required data:image/png;base64,AA== {}",

@@ -68,6 +68,12 @@ impl Image {
             .strip_prefix("data:")
             .and_then(|rest| rest.split_once(";base64,"));
         let (media_type, base64) = inline.ok_or("an image must be in the request, in base 64: the provider must not fetch a URL for a program")?;
+        let is_digit = |byte: u8| byte.is_ascii_alphanumeric() || b"+/=".contains(&byte);
+        if !media_type.starts_with("image/") || !base64.bytes().all(is_digit) {
+            return Err(
+                "an image needs a type such as `image/png`, and base 64 without white space",
+            );
+        }
         Ok(Self {
             media_type: media_type.to_owned(),
             base64: base64.to_owned(),

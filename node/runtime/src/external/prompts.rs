@@ -175,11 +175,49 @@ fn add_options(prompt: &mut models::Prompt, options: PromptOptions) -> Result<()
     };
     if let Some(text) = options.schema {
         let schema = serde_json::from_str(&text).ok().filter(Value::is_object);
+        let schema = schema.ok_or("the schema of the completion is not a JSON object")?;
         prompt.options.format = Format::Schema {
             name: "response".to_owned(),
-            schema: schema.ok_or("the schema of the completion is not a JSON object")?,
-            is_strict: false,
+            is_strict: schema.get("properties").is_some() && is_closed(&schema),
+            schema,
         };
     }
     Ok(())
+}
+
+/// Whether each object of a schema requires all its properties, and allows no others. OpenAI then guarantees that the text matches.
+fn is_closed(schema: &Value) -> bool {
+    let Value::Object(fields) = schema else {
+        return schema
+            .as_array()
+            .is_none_or(|all| all.iter().all(is_closed));
+    };
+    let Some(properties) = fields.get("properties").and_then(Value::as_object) else {
+        return fields.get("type").is_none_or(|kind| kind != "object")
+            && fields.values().all(is_closed);
+    };
+    let required = fields.get("required").and_then(Value::as_array);
+    let is_required = |name: &String| required.is_some_and(|all| all.iter().any(|one| one == name));
+    fields.get("additionalProperties") == Some(&Value::Bool(false))
+        && properties.keys().all(is_required)
+        && properties
+            .values()
+            .chain(fields.get("$defs"))
+            .all(is_closed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn schema_is_closed_only_if_each_of_its_objects_is() {
+        let object = |item: Value, required: &[&str]| json!({ "type": "object", "properties": { "item": item }, "required": required, "additionalProperties": false });
+        let list = |items: Value| object(json!({ "type": "array", "items": items }), &["item"]);
+        let text = || json!({ "type": "string" });
+        assert!(is_closed(&list(object(text(), &["item"]))));
+        assert!(!is_closed(&list(object(text(), &[]))));
+        assert!(!is_closed(&list(json!({ "type": "object" }))));
+        assert!(!is_closed(&json!({ "properties": {} })));
+    }
 }

@@ -142,7 +142,7 @@ class External:
 
     def embed(self, model: str, texts: list[str], dimensions: int | None) -> list[list[float]]:
         self._admit(ModelError)
-        return self._outside._models.embed(model, texts)
+        return self._outside._models.embed(model, texts, dimensions)
 
     def next_piece(self, stream_id: int) -> str | Completion:
         self._count()

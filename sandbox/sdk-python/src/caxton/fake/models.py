@@ -17,6 +17,8 @@ from .script import Script
 _WORD = re.compile(r"\s*\S+\s*|\s+")
 """A word with the white space after it."""
 
+_IMAGE = re.compile("data:image/.*?;base64,[A-Za-z0-9+/=]*")
+
 _ScriptedCall = ToolCall | tuple[str, Mapping[str, Any] | str]
 
 
@@ -61,10 +63,12 @@ class Models:
     def add(self, model: str, responders: Sequence[PromptResponder]) -> None:
         self._models[model] = Script[Prompt, _Answer](responders)
 
-    def embed(self, model: str, texts: list[str]) -> list[list[float]]:
+    def embed(self, model: str, texts: list[str], dimensions: int | None) -> list[list[float]]:
+        if not 1 <= len(texts) <= 2048:
+            raise ModelError("invalid", "embeddings need 1 to 2048 texts")
         if model not in self.embedders:
             raise ModelError("denied", f"model `{model}` has no embeddings; `node.on_embed` adds them")
-        return [list(array("f", self.embedders[model](text))) for text in texts]
+        return [list(array("f", self.embedders[model](text)))[:dimensions] for text in texts]
 
     def answer(self, prompt: Prompt) -> tuple[list[str | ModelError], Completion]:
         """The pieces of a stream, and the completion that follows them unless one is an error."""
@@ -75,6 +79,9 @@ class Models:
         if prompt.model not in self._models:
             raise ModelError("denied", f"model `{prompt.model}` is not scripted; `node.on_prompt` adds it")
         _check_turns(prompt.turns)
+        choices = [choice for tool in tools for choice in (tool.name, "required")]
+        if prompt.tool_choice not in (None, "auto", "none", *choices):
+            raise ModelError("invalid", "the choice of a tool needs that tool in the prompt")
         answer = self._models[prompt.model].answer(prompt)
         if not isinstance(answer, (str, ScriptedCompletion)):
             raise TypeError(f"expected a text or `completion(…)`, not {type(answer).__name__}")
@@ -103,7 +110,7 @@ def _check_turns(turns: list[Turn]) -> None:
     """Providers refuse a prompt unless the results of tool calls directly follow them."""
     if not turns:
         raise ModelError("invalid", "a prompt needs at least one turn")
-    if any(turn.role != "user" or not re.match("data:.*?;base64,", url) for turn in turns for url in turn.images):
+    if any(turn.role != "user" or not _IMAGE.fullmatch(url) for turn in turns for url in turn.images):
         raise ModelError("invalid", "an image must be in a turn of the user, as a `data:` URL in base 64")
     waiting: list[str] = []
     for turn in turns:
