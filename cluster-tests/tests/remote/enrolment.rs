@@ -314,7 +314,7 @@ fn folder_follows_xdg_state_home_unless_the_device_is_in_the_home_folder() -> Re
     for folder in [state.join("caxton/device"), device.folder()] {
         let error = device.home.run(["agent", "status"])?.stderr;
         assert!(error.contains(&*folder.to_string_lossy()), "{error}");
-        std::fs::create_dir_all(device.folder())?;
+        fs::create_dir_all(device.folder())?;
     }
     Ok(())
 }
