@@ -6,6 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use caxton_cluster_tests::{
     Home,
     operator::{Operator, durable, message, until},
+    polls,
 };
 use caxton_testing::{Need, needs};
 
@@ -247,11 +248,11 @@ async fn node_without_the_key_hands_over_only_the_partitions_that_need_it() -> R
     let operator = Operator {
         client: home.client()?,
     };
-    // Two agents of the third node, in different partitions.
+    // Two agents of the third node, in different partitions. It leads none until it has run for five seconds.
     let mut agents = BTreeMap::new();
     let placements = ["", "--node node-1,node-2,node-3"].into_iter().cycle();
-    for (name, placement) in (0..40)
-        .map(|number| format!("user-{number}"))
+    for (name, placement) in (polls().enumerate())
+        .map(|(number, ())| format!("user-{number}"))
         .zip(placements)
     {
         sh(&format!(
