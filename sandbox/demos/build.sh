@@ -172,6 +172,16 @@ kept_value() { # kept_value AGENT KEY
     on && $1 == key { sub(/^[^=]*= "/, ""); sub(/"$/, ""); print }' "$KEPT/manifest.toml"
 }
 
+# A program also describes the interfaces of the SDK that it does not use, and these grow. If nothing else differs, the
+# checked-in program stays: released command lines sign its hash.
+keep_if_same_code() {
+  local built="$OUT/$1.wasm" kept="$KEPT/$1.wasm" strip=("$PY/wasm-tools" strip --delete '^component-type')
+  [[ -f $kept ]] || return 0
+  "${strip[@]}" "$built" -o "$OUT/$1.built-code"
+  "${strip[@]}" "$kept" -o "$OUT/$1.kept-code"
+  if cmp -s "$OUT/$1.built-code" "$OUT/$1.kept-code"; then cp "$kept" "$built"; fi
+}
+
 check() {
   local agent kept built bad=0
   # Another version of Unicode has other letters.
@@ -284,7 +294,7 @@ done
 if ((${#rust[@]})); then build_rust "${rust[@]}"; fi
 # One by one, because cargo would give their features, and with them their imports, to all agents of the same build.
 for agent in "${apart[@]}"; do build_rust "$agent"; done
-for agent in "${AGENTS[@]}"; do check_imports "$agent"; done
+for agent in "${AGENTS[@]}"; do check_imports "$agent"; keep_if_same_code "$agent"; done
 case $MODE in
   check) check ;;
   update) update ;;
