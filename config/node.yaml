@@ -44,6 +44,13 @@ api:
   # IP address and port. If it is not set, a development node uses the next free port.
   #listen: 127.0.0.1:8443
 
+  # The only addresses that may connect, as 192.0.2.7, 192.0.2.0/24 or 2001:db8::/32, separated by commas. Unset: all.
+  # Behind a proxy this is the proxy's address.
+  #allow_from:
+
+  # Addresses that may not connect, even if `allow_from` has them.
+  #deny_from:
+
   # Concurrent connections, 1 to 65536.
   #connections_max: 1024
 
@@ -211,6 +218,12 @@ mesh:
   # IP address and port. If it is not set, a development node uses the next free port.
   #listen: 127.0.0.1:7946
 
+  # The only addresses from which nodes may connect or join, in the form of `api.allow_from`. Unset: all.
+  #allow_from:
+
+  # Addresses from which they may not, even if `allow_from` has them.
+  #deny_from:
+
   # The address at which other nodes reach this one. Required when `listen` is 0.0.0.0 or [::] and `join` is not set.
   #advertise:
 
@@ -231,6 +244,12 @@ mesh:
 remote:
   # IP address and port, or `off`. Unset: the IP address of `mesh.listen`, with port 4600 or the next free port.
   #listen:
+
+  # The only addresses whose packets are read, in the form of `api.allow_from`. Unset: all.
+  #allow_from:
+
+  # Addresses whose packets are dropped, even if `allow_from` has them.
+  #deny_from:
 
   # HOST:PORT at which devices reach this node; the host may be a DNS name. Unset: the IP address that the mesh
   # advertises, with the port of the gateway.

@@ -40,6 +40,7 @@ mod inspection;
 mod isolation;
 mod jwt;
 mod large_messages;
+mod listeners;
 mod logs;
 mod mcp;
 mod message_audit;

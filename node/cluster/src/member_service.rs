@@ -1,12 +1,14 @@
 //! Serves the calls of other members.
 
 use std::{
+    net::IpAddr,
     sync::{Arc, OnceLock, Weak},
     time::SystemTime,
 };
 
 use caxton_access::replica::AccessReplica;
 use caxton_actors::ports::unix_ms;
+use caxton_config::AddressFilter;
 use caxton_environment::Environment;
 use caxton_mesh::{
     CallHandler, Caller, Mesh, NOT_SERVED, Service,
@@ -47,6 +49,7 @@ pub(super) fn trust_by(held: &SignedState, mesh: &Mesh) {
 /// Answers calls of other members.
 pub(crate) struct Calls {
     pub(crate) environment: Arc<Environment>,
+    pub(crate) filter: AddressFilter,
     pub(crate) authority: Option<Arc<MemberCa>>,
     pub(crate) control: Option<Arc<ControlState>>,
     pub(crate) state: watch::Receiver<Arc<SignedState>>,
@@ -207,6 +210,10 @@ impl CallHandler for Calls {
 impl Service for Calls {
     fn now(&self) -> SystemTime {
         self.environment.now()
+    }
+
+    fn admits(&self, address: IpAddr) -> bool {
+        self.filter.admits(address)
     }
 
     fn lane(&self, lane: Inbound) -> BoxFuture<'_, ()> {

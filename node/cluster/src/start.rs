@@ -298,6 +298,7 @@ pub async fn start(parts: ClusterParts<'_>) -> Result<Option<Cluster>, StartClus
         seeds,
         agreed: files::agreed(data),
         service: Arc::new(Calls {
+            filter: config.mesh.filter.clone(),
             environment: Arc::clone(environment),
             authority: Some(Arc::clone(&authority)),
             control: Some(Arc::clone(control)),

@@ -1,7 +1,7 @@
-//! Settings for access to the management API: rate limits, trusted proxies and the issuer of JSON Web Tokens. Their
+//! Settings for access to the management API: rate limits and the issuer of JSON Web Tokens. Their
 //! types, and checks between them.
 
-use std::{collections::BTreeSet, net::IpAddr, path::PathBuf, str::FromStr, time::Duration};
+use std::{collections::BTreeSet, path::PathBuf, str::FromStr, time::Duration};
 
 use caxton_jwt::{Algorithm, Issuer, ParseAlgorithmError};
 use http::uri::{PathAndQuery, Scheme, Uri};
@@ -12,31 +12,7 @@ use super::{
     units::{InvalidValue, parse_count, shown},
     values::{Given, count},
 };
-use crate::{identities::Identities, network::Network};
-
-/// Networks, separated by commas.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Networks(Vec<Network>);
-
-impl Networks {
-    /// Whether one of them contains the address.
-    #[must_use]
-    pub fn contains(&self, address: IpAddr) -> bool {
-        self.0.iter().any(|network| network.contains(address))
-    }
-}
-
-impl FromStr for Networks {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        if text.is_empty() {
-            return Ok(Self::default());
-        }
-        let networks = text.split(',').map(|part| part.trim().parse());
-        networks.collect::<Result<_, _>>().map(Self)
-    }
-}
+use crate::identities::Identities;
 
 /// A rate limit as it is configured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,7 +10,7 @@ use std::{
 use caxton_capabilities::Name;
 
 use super::{
-    api_access::{ApiLimits, Jwt, Networks, jwt_of, limits_of},
+    api_access::{ApiLimits, Jwt, jwt_of, limits_of},
     console::{self, OtelVariables},
     contradictions::{check_compile, check_encryption, check_messages, check_security},
     documented,
@@ -18,6 +18,7 @@ use super::{
     keys::{self, KeyProviders},
     limits,
     lists::{Labels, Seeds},
+    network::{AddressFilter, Networks},
     remote::RemoteListen,
     resolve::{Origin, Resolver, Summary},
     sections::{
@@ -154,6 +155,8 @@ pub struct Api {
     pub listen: SocketAddr,
     /// Whether the address was configured; otherwise a development node may take the next free port.
     pub listen_explicit: bool,
+    /// The addresses that it answers.
+    pub filter: AddressFilter,
     /// Concurrent connections.
     pub connections_max: usize,
     /// The largest request body, except for programs.
@@ -187,6 +190,8 @@ pub struct Mesh {
     pub listen: SocketAddr,
     /// Whether the address was configured; otherwise a development node may take the next free port.
     pub listen_explicit: bool,
+    /// The addresses that it answers.
+    pub filter: AddressFilter,
     /// The address that other nodes connect to, if it differs from `listen`.
     pub advertise: Option<SocketAddr>,
     /// Members through which the node joins the cluster.
@@ -417,6 +422,10 @@ fn mesh_of(from: &Resolver<'_>, mesh: MeshSettings) -> Mesh {
     Mesh {
         listen: mesh.listen,
         listen_explicit: from.origin("mesh.listen") != Origin::Default,
+        filter: AddressFilter {
+            allowed: mesh.allow_from,
+            denied: mesh.deny_from,
+        },
         advertise: mesh.advertise,
         join: mesh.join,
         token_file: mesh.token_file,
@@ -527,6 +536,10 @@ fn api_of(from: &Resolver<'_>, api: ApiSettings, tls: Option<Tls>, limits: ApiLi
     Api {
         listen: api.listen,
         listen_explicit: from.origin("api.listen") != Origin::Default,
+        filter: AddressFilter {
+            allowed: api.allow_from,
+            denied: api.deny_from,
+        },
         connections_max: api.connections_max,
         body_bytes_max: api.body_bytes_max,
         program_bytes_max: api.program_bytes_max,

@@ -12,7 +12,7 @@
 //! | [`raw`] | that tree to `key -> text`; reports unknown keys and wrong structure |
 //! | [`values`], [`units`] | parsers for numbers, sizes, durations and paths |
 //! | [`sections`] | the settings |
-//! | [`api_access`] | access to the management API: rate limits, proxies, JSON Web Tokens |
+//! | [`api_access`] | access to the management API: rate limits, JSON Web Tokens |
 //! | [`external`] | private addresses, and commands of tools |
 //! | [`keys`] | providers of keys, and references to keys in them |
 //! | [`remote`] | addresses and networks of the gateway for remote agents |
@@ -69,7 +69,7 @@ mod yaml;
 #[cfg(test)]
 mod tests;
 
-pub use api_access::{Algorithms, ApiLimits, JwksUrl, Jwt, JwtKeys, Names, Networks, RateMax};
+pub use api_access::{Algorithms, ApiLimits, JwksUrl, Jwt, JwtKeys, Names, RateMax};
 pub use certificates::{NamedCertificate, expired_certificates, named_certificates};
 pub use check::{Api, Config, Export, ExportTo, Mesh, Node, Tls};
 pub use console::OtelVariables;
@@ -79,7 +79,7 @@ pub use keys::{KeyProviders, KeyReference, ParseKeyError};
 pub use lists::{Labels, ParseLabelsError, ParseSeedsError, Seeds};
 pub use live::{Changes, Settings};
 pub use load::{ConfigError, Flags, Loaded, load, load_from_system, names_ca_provider, validate};
-pub use network::Network;
+pub use network::{AddressFilter, Network, Networks};
 pub use problem::{Position, Problem};
 pub use remote::RemoteListen;
 pub use resolve::{Origin, Setting, Summary};

@@ -1,4 +1,4 @@
-//! IP networks in CIDR notation, for settings and API keys.
+//! IP networks in CIDR notation, for settings and API keys, and the addresses that a listener answers.
 
 use std::{net::IpAddr, str::FromStr};
 
@@ -74,9 +74,73 @@ impl FromStr for Network {
     }
 }
 
+/// Networks and single addresses, separated by commas.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Networks(Vec<Network>);
+
+impl Networks {
+    /// Whether one of them contains the address.
+    #[must_use]
+    pub fn contains(&self, address: IpAddr) -> bool {
+        self.0.iter().any(|network| network.contains(address))
+    }
+}
+
+impl FromStr for Networks {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        if text.is_empty() {
+            return Ok(Self::default());
+        }
+        let networks = text.split(',').map(str::trim).map(|part| {
+            let single = part.parse::<IpAddr>().map(Network::from);
+            single.or_else(|_other| part.parse())
+        });
+        networks.collect::<Result<_, _>>().map(Self)
+    }
+}
+
+/// The addresses that a listener answers: its `allow_from` and `deny_from`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AddressFilter {
+    /// Empty: all addresses.
+    pub allowed: Networks,
+    /// These are refused even if they are allowed.
+    pub denied: Networks,
+}
+
+impl AddressFilter {
+    /// Whether the listener answers this address.
+    #[must_use]
+    pub fn admits(&self, address: IpAddr) -> bool {
+        !self.denied.contains(address)
+            && (self.allowed.0.is_empty() || self.allowed.contains(address))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn denied_addresses_override_allowed_ones() {
+        let admits = |allowed: &str, denied: &str, address: &str| {
+            let filter = AddressFilter {
+                allowed: allowed.parse().unwrap(),
+                denied: denied.parse().unwrap(),
+            };
+            filter.admits(address.parse().unwrap())
+        };
+        assert!(admits("", "", "192.0.2.7"));
+        assert!(admits("", "192.0.2.7", "192.0.2.8"));
+        assert!(admits("10.0.0.0/8, 192.0.2.0/24", "192.0.2.8", "192.0.2.7"));
+        assert!(!admits("192.0.2.0/24", "192.0.2.7", "192.0.2.7"));
+        assert!(!admits("192.0.2.0/24", "", "2001:db8::1"));
+        // As a socket that listens on `[::]` reports an IPv4 client.
+        assert!(!admits("", "192.0.2.0/24", "::ffff:192.0.2.7"));
+        assert!("192.0.2.7,".parse::<Networks>().is_err());
+    }
 
     #[test]
     fn network_needs_an_address_and_a_valid_prefix_length() {

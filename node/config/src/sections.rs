@@ -80,6 +80,8 @@ const fn hours(count: u64) -> Duration {
 
 /// Settings with several values: a YAML list, or one line separated by commas.
 pub(super) const LISTS: &[&str] = &[
+    "api.allow_from",
+    "api.deny_from",
     "api.allowed_origins",
     "api.trusted_proxies",
     "auth.jwt.audiences",
@@ -90,6 +92,10 @@ pub(super) const LISTS: &[&str] = &[
     "egress.allow_private",
     "egress.name_servers",
     "mesh.join",
+    "mesh.allow_from",
+    "mesh.deny_from",
+    "remote.allow_from",
+    "remote.deny_from",
     "security.api.authentication.methods",
     "security.api.authentication.jwt.audience",
 ];

@@ -15,7 +15,7 @@ use caxton_cluster::{directory::member_of, drain::Drain, start::Cluster, state::
 use caxton_environment::Environment;
 use caxton_metadata::{AGENTS, AgentRow, CommitError, ControlState, GATEWAYS};
 use caxton_partitions::Partitions;
-use caxton_remote::gateway::{Counts, Gateway, GatewaySettings, Published};
+use caxton_remote::gateway::{Admits, Counts, Gateway, GatewaySettings, Published};
 use futures_util::FutureExt as _;
 use tokio::{sync::Notify, time::Instant};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -122,12 +122,14 @@ impl Devices {
         self.spawn(Self::follow);
         self.spawn(Self::keep_rows);
         let remote = &self.parts.settings;
+        let filter = remote.filter();
         let settings = GatewaySettings {
             node: self.parts.own.clone(),
             heartbeat_interval: remote.heartbeat_interval,
             token_rotation: remote.token_rotation,
             sessions_max: remote.sessions_max,
             connections_per_s: remote.connections_per_s,
+            admits: Admits(Arc::new(move |address| filter.admits(address))),
             line_bytes_max: self.line_bytes_max(),
         };
         socket

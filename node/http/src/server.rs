@@ -123,6 +123,10 @@ async fn serve_until_stopped(
                 continue;
             }
         };
+        if !app.config.api.filter.admits(peer.ip()) {
+            tracing::debug!(%peer, "connection refused by api.allow_from or api.deny_from");
+            continue;
+        }
         // Closed at once, so that the client can try another node.
         let Some(slot) = slots.take(peer.ip()) else {
             tracing::debug!(%peer, "connection refused: too many connections");

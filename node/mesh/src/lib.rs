@@ -20,7 +20,11 @@
 
 #![forbid(unsafe_code)]
 
-use std::{net::SocketAddr, sync::Arc, time::SystemTime};
+use std::{
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+    time::SystemTime,
+};
 
 use call::{CallKind, CallStream};
 use futures_util::future::BoxFuture;
@@ -105,6 +109,11 @@ pub const NOT_SERVED: &str = "this node does not serve the call";
 pub trait Service: CallHandler {
     /// Wall time, for certificates.
     fn now(&self) -> SystemTime;
+
+    /// Whether the first packet of a connection from this address is answered.
+    fn admits(&self, _address: IpAddr) -> bool {
+        true
+    }
 
     /// Serves a lane that another member has opened, until it ends: when this returns, the lane is refused
     /// all that comes. At most [`lane::LANES_MAX`] of a member are served at a time.

@@ -53,6 +53,7 @@ async fn member(
         seeds: Vec::new(),
         agreed: Vec::new(),
         service: Arc::new(Calls {
+            filter: caxton_config::AddressFilter::default(),
             environment,
             authority: None,
             control: None,

@@ -4,9 +4,10 @@ use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 use super::{KIB, MIB, hours, mins, ms, secs};
 use crate::{
-    api_access::{Algorithms, Names, Networks, RateMax, rate},
+    api_access::{Algorithms, Names, RateMax, rate},
     console,
     identities::Identities,
+    network::Networks,
     users::Origins,
     values::{bytes, count, duration, parsed, path, socket_address, visible, word},
 };
@@ -15,6 +16,8 @@ section! {
     /// The section `api` without `api.tls`, before it is checked.
     pub(crate) struct ApiSettings in "api." {
         listen: SocketAddr = "127.0.0.1:8443", socket_address;
+        allow_from: Networks = "", parsed;
+        deny_from: Networks = "", parsed;
         connections_max: usize = "1024", count(1, 65_536);
         body_bytes_max: usize = "16MiB", bytes(KIB, 256 * MIB);
         program_bytes_max: usize = "128MiB", bytes(64 * KIB, 256 * MIB);

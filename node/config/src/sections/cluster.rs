@@ -12,6 +12,7 @@ use super::{Isolation, KeyProvider, hours, mins, secs};
 use crate::{
     keys,
     lists::{Labels, Seeds},
+    network::{AddressFilter, Networks},
     remote::{self, RemoteListen},
     units::{InvalidValue, parse_count, shown},
     values::{Given, count, duration, optional_address, parsed, path, socket_address, word},
@@ -31,6 +32,8 @@ section! {
     /// The section `mesh`, before it is checked.
     pub(crate) struct MeshSettings in "mesh." {
         listen: SocketAddr = "127.0.0.1:7946", socket_address;
+        allow_from: Networks = "", parsed;
+        deny_from: Networks = "", parsed;
         advertise: Option<SocketAddr> = "", optional_address;
         join: Seeds = "", parsed;
         token_file: Option<PathBuf> = "", path;
@@ -43,6 +46,10 @@ section! {
     pub struct Remote in "remote." {
         /// Listen address.
         listen: RemoteListen = "", remote::listen;
+        /// See [`Self::filter`].
+        allow_from: Networks = "", parsed;
+        /// See [`Self::filter`].
+        deny_from: Networks = "", parsed;
         /// `HOST:PORT` to which devices connect. `None`: the mesh's advertised IP address with the gateway's port.
         advertise: Option<String> = "", remote::advertise;
         /// How often a device proves its key and reports its posture.
@@ -61,6 +68,17 @@ section! {
         connections_per_s: u32 = "20", count(1, 1_000_000);
         /// The network of tunnel addresses: its first address and the length of its prefix.
         tunnel_network: (Ipv4Addr, u8) = "100.96.0.0/12", remote::tunnel_network;
+    }
+}
+
+impl Remote {
+    /// The addresses that the gateway answers.
+    #[must_use]
+    pub fn filter(&self) -> AddressFilter {
+        AddressFilter {
+            allowed: self.allow_from.clone(),
+            denied: self.deny_from.clone(),
+        }
     }
 }
 

@@ -201,6 +201,12 @@ impl Net {
     async fn accept(self: Arc<Self>) {
         while let Some(Some(incoming)) = self.stop.run_until_cancelled(self.endpoint.accept()).await
         {
+            let from = incoming.remote_address();
+            if !self.service.admits(from.ip()) {
+                tracing::debug!(%from, "packet dropped by mesh.allow_from or mesh.deny_from");
+                incoming.ignore();
+                continue;
+            }
             // No public-key work for an unvalidated address (RFC 9000, section 8.1.2).
             if !incoming.remote_address_validated() {
                 let _answered_already = incoming.retry();

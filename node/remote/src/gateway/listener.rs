@@ -26,7 +26,7 @@ use super::{
     Cluster, Counts, EnrollRequest,
     admission::Admission,
     session::Identity,
-    socket::{Filter, Ids},
+    socket::{Admits, Filter, Ids},
     token::TokenKey,
 };
 use crate::protocol::{
@@ -50,6 +50,7 @@ pub struct GatewaySettings {
     pub token_rotation: Duration,
     pub sessions_max: usize,
     pub connections_per_s: u32,
+    pub admits: Admits,
     /// The limit of a line of the message stream.
     pub line_bytes_max: usize,
 }
@@ -126,6 +127,7 @@ impl Gateway {
             .incoming_buffer_size_total(4 << 20);
         let (ids, runtime) = (Ids::new(), caxton_mesh::runtime());
         let socket = Filter {
+            admits: settings.admits.clone(),
             socket: TokioRuntime.wrap_udp_socket(socket)?,
             ids,
             counts: Arc::clone(&counts),

@@ -24,4 +24,5 @@ pub use cluster::{Cluster, EnrollRequest, Opened, Published, TunnelTerms};
 pub use counts::Counts;
 pub use listener::{Gateway, GatewaySettings};
 pub use session::{ClientId, Outbox, Session};
+pub use socket::Admits;
 pub(crate) use socket::Ids;

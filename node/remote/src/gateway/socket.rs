@@ -3,8 +3,9 @@
 //! SECURITY: quinn answers an unknown version in a packet of any size, which would amplify a spoofed flood.
 
 use std::{
+    fmt,
     io::{self, IoSliceMut},
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
@@ -99,8 +100,20 @@ impl ConnectionIdGenerator for Ids {
     }
 }
 
+/// Whether the packets of an address are read.
+#[derive(Clone)]
+pub struct Admits(pub Arc<dyn Fn(IpAddr) -> bool + Send + Sync>);
+
+impl fmt::Debug for Admits {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Admits")
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct Filter {
+    /// SECURITY: it applies to each packet, because a connection can move to another address.
+    pub(super) admits: Admits,
     pub(super) socket: Arc<dyn AsyncUdpSocket>,
     pub(super) ids: Ids,
     pub(super) counts: Arc<Counts>,
@@ -117,7 +130,8 @@ impl AsyncUdpSocket for Filter {
         for (buffer, meta) in buffers.iter().zip(found).take(count) {
             // The kernel joins datagrams only if they have one sender, so the first stands for all.
             let first = buffer.get(..meta.len.min(meta.stride)).unwrap_or_default();
-            if let Some(reason) = self.ids.refuses(first) {
+            let denied = (!self.admits.0(meta.addr.ip())).then_some("address-denied");
+            if let Some(reason) = denied.or_else(|| self.ids.refuses(first)) {
                 self.counts.refuse(reason);
                 meta.len = 0;
             }

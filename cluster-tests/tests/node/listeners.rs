@@ -1,0 +1,55 @@
+//! Whom the listeners of a node answer. All of 127.0.0.0/8 is on loopback, so its addresses stand for other machines.
+
+use std::net::UdpSocket;
+
+use anyhow::{Context as _, Result};
+use caxton_cluster_tests::{Home, NodeProcess, operator::until};
+use caxton_testing::needs;
+
+use crate::node::{
+    binary,
+    shell::{run, succeed},
+};
+
+/// The status of a request with these options of `curl`; `000` without an answer.
+fn status(home: &Home, node: &NodeProcess, options: &str) -> Result<String> {
+    let field = |name: &str| node.ready[name].as_str().context("no such field");
+    let (url, roots) = (field("api_url")?, field("ca_file")?);
+    let line = format!(
+        "curl -s -o /dev/null -w '%{{http_code}}' --cacert {roots} {options} {url}/health/live"
+    );
+    Ok(run(home, &line)?.text())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn listeners_answer_only_permitted_addresses() -> Result<()> {
+    needs!(Curl);
+    let mut home = Home::new(binary())?;
+    for listener in ["API", "MESH", "REMOTE"] {
+        home.set(&format!("CAXTON_{listener}_ALLOW_FROM"), "127.0.0.0/24");
+        home.set(&format!("CAXTON_{listener}_DENY_FROM"), "127.0.0.2");
+    }
+    let node = home.start_node(&["--remote-listen", "127.0.0.1:0"])?;
+    let gateway = node.ready["gateway"].as_str().context("no gateway")?;
+    for (from, expected) in [
+        ("127.0.0.2", "000"),
+        ("127.0.1.3", "000"),
+        ("127.0.0.3", "200"),
+    ] {
+        let status = status(&home, &node, &format!("--interface {from}"))?;
+        assert_eq!(status, expected, "{from}");
+        UdpSocket::bind((from, 0))?.send_to(b"no packet", gateway)?;
+    }
+    let refused = until("the packet of the permitted address", async || {
+        let refused = succeed(&home, "caxton api get /metrics | grep gateway_refused")?;
+        Ok(refused.contains("packet-truncated").then_some(refused))
+    })
+    .await?;
+    assert!(refused.contains("\"address-denied\"} 2"), "{refused}");
+
+    let seed = node.mesh_address()?;
+    let join = |from: &str| home.start_node(&["--join", &seed, "--mesh-listen", from]);
+    let error = join("127.0.0.2:0").err().context("a denied node joined")?;
+    assert!(error.to_string().contains("timed out"), "{error}");
+    join("127.0.0.3:0").map(drop)
+}
