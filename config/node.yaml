@@ -313,6 +313,10 @@ security:
   # from it for as long. Afterwards it refuses all requests, messages and sessions until it has contact again.
   #isolation_max: 24h
 
+  # The cipher suites of the API and the console: `all`, or some of TLS_AES_256_GCM_SHA384, TLS_AES_128_GCM_SHA256 and
+  # TLS_CHACHA20_POLY1305_SHA256, separated by commas. Nodes and devices always use the first.
+  #api_cipher_suites: all
+
 # How long stopping may take, 1s to 10m: agents finish their message, and the store is flushed.
 # Agents that still run after it are killed and named in the log. Systemd's TimeoutStopSec must be longer.
 #shutdown_grace: 10s

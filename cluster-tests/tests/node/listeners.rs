@@ -53,3 +53,23 @@ async fn listeners_answer_only_permitted_addresses() -> Result<()> {
     assert!(error.to_string().contains("timed out"), "{error}");
     join("127.0.0.3:0").map(drop)
 }
+
+#[test]
+fn api_uses_only_the_configured_cipher_suites() -> Result<()> {
+    needs!(Curl);
+    let mut home = Home::new(binary())?;
+    home.set(
+        "CAXTON_SECURITY_API_CIPHER_SUITES",
+        "TLS_AES_256_GCM_SHA384",
+    );
+    let node = home.start_node(&[])?;
+    for (suite, expected) in [
+        ("TLS_AES_256_GCM_SHA384", "200"),
+        ("TLS_AES_128_GCM_SHA256", "000"),
+        ("TLS_CHACHA20_POLY1305_SHA256", "000"),
+    ] {
+        let status = status(&home, &node, &format!("--tls13-ciphers {suite}"))?;
+        assert_eq!(status, expected, "{suite}");
+    }
+    succeed(&home, "caxton node show").map(drop)
+}

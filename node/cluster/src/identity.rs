@@ -24,7 +24,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use caxton_actors::ca::{Certificates, Renewal};
-use caxton_config::{self, Security};
+use caxton_config::{self, CipherSuites, Security};
 use caxton_environment::key_files::{IdentityError, read_text, refuse_exposed, with_cause};
 use caxton_mesh::Credentials;
 use caxton_pki::{CertificateSummary, SpiffeId, pem};
@@ -79,6 +79,10 @@ impl fmt::Debug for Identity {
 }
 
 impl Identity {
+    const fn suites(&self) -> &CipherSuites {
+        &self.security.api_cipher_suites
+    }
+
     /// The SPIFFE ID in a certificate file; none if no certificate has one.
     pub fn id_in(certificate: &Path) -> Result<Option<SpiffeId>, IdentityError> {
         let certificates = pem::decode_certificates(&read_text(certificate)?).map_err(|error| {
@@ -98,7 +102,7 @@ impl Identity {
     /// # Errors
     /// A file cannot be read, other users can read the key, or certificate and key do not match.
     pub fn check_files(files: &caxton_config::Tls) -> Result<(), IdentityError> {
-        load_files(files, None).map(drop)
+        load_files(files, None, &CipherSuites::default()).map(drop)
     }
 
     /// The identity of a node whose operator provides the certificates.
@@ -107,7 +111,7 @@ impl Identity {
         id: &SpiffeId,
         security: Security,
     ) -> Result<Self, IdentityError> {
-        let current = load_files(&files, None)?;
+        let current = load_files(&files, None, &security.api_cipher_suites)?;
         Ok(Self {
             trust_path: files.ca.clone(),
             source: Source::Files(files),
@@ -126,7 +130,7 @@ impl Identity {
         web: Option<caxton_config::Tls>,
         security: Security,
     ) -> Result<Self, IdentityError> {
-        let current = of_member(membership, web.as_ref())?;
+        let current = of_member(membership, web.as_ref(), &security.api_cipher_suites)?;
         write_roots(data, &current.roots)?;
         Ok(Self {
             source: Source::Member {
@@ -199,7 +203,7 @@ impl Identity {
         let Source::Member { data, web, .. } = &self.source else {
             return Ok(());
         };
-        let current = of_member(membership, web.as_ref())?;
+        let current = of_member(membership, web.as_ref(), self.suites())?;
         // Two requests may be answered at the same time, and each writes a folder.
         let _turn = self.turn.lock().unwrap_or_else(PoisonError::into_inner);
         membership.write_certificates(data)?;
@@ -240,7 +244,8 @@ impl Certificates for Identity {
                 Ok(Renewal::Asked)
             }
             Source::Files(files) => {
-                let current = load_files(files, None).map_err(|error| with_cause(&error))?;
+                let current =
+                    load_files(files, None, self.suites()).map_err(|error| with_cause(&error))?;
                 self.current.store(Arc::new(current));
                 Ok(Renewal::Done)
             }

@@ -263,6 +263,7 @@ mod tests {
             ca_provider: None,
             require_signed_deployment: true,
             isolation_max: DAY,
+            api_cipher_suites: caxton_config::CipherSuites::default(),
         };
         let identity = Identity::member(data, &membership, None, security).unwrap();
         refreshed(

@@ -13,6 +13,7 @@
 //! | [`values`], [`units`] | parsers for numbers, sizes, durations and paths |
 //! | [`sections`] | the settings |
 //! | [`api_access`] | access to the management API: rate limits, JSON Web Tokens |
+//! | [`cipher_suites`] | the cipher suites of the management API |
 //! | [`external`] | private addresses, and commands of tools |
 //! | [`keys`] | providers of keys, and references to keys in them |
 //! | [`remote`] | addresses and networks of the gateway for remote agents |
@@ -39,6 +40,7 @@
 mod api_access;
 mod certificates;
 mod check;
+mod cipher_suites;
 mod console;
 mod contradictions;
 mod documented;
@@ -72,6 +74,7 @@ mod tests;
 pub use api_access::{Algorithms, ApiLimits, JwksUrl, Jwt, JwtKeys, Names, RateMax};
 pub use certificates::{NamedCertificate, expired_certificates, named_certificates};
 pub use check::{Api, Config, Export, ExportTo, Mesh, Node, Tls};
+pub use cipher_suites::CipherSuites;
 pub use console::OtelVariables;
 pub use external::{AllowedAddresses, ToolCommand};
 pub use identities::{Identities, ParseIdentitiesError};

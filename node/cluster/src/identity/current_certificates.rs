@@ -2,6 +2,7 @@
 
 use std::{path::Path, sync::Arc, time::SystemTime};
 
+use caxton_config::CipherSuites;
 use caxton_mesh::Credentials;
 use caxton_pki::{TrustBundle, fingerprint, pem};
 use rustls::ServerConfig;
@@ -32,6 +33,7 @@ pub(super) struct CurrentCertificates {
 pub(super) fn of_member(
     membership: &Membership,
     web: Option<&caxton_config::Tls>,
+    suites: &CipherSuites,
 ) -> Result<CurrentCertificates, IdentityError> {
     let mesh = membership.credentials()?;
     let ends = mesh.not_after();
@@ -39,7 +41,7 @@ pub(super) fn of_member(
     let roots = Roots::of(&[bundle.mesh_roots(), bundle.web_roots()].concat());
     let own = of_chain(Kind::Certificate, &membership.mesh_chain);
     if let Some(files) = web {
-        let current = load_files(files, Some(bundle))?;
+        let current = load_files(files, Some(bundle), suites)?;
         // Clients verify the operator's certificate by its own CA, and other members by the cluster's roots.
         let trusted = if files.ca.is_some() {
             current.roots.pem.as_str()
@@ -67,7 +69,7 @@ pub(super) fn of_member(
         classical: Arc::new(certified(membership.web_chain.clone(), &keys.web)?),
     };
     Ok(CurrentCertificates {
-        tls: server_config(resolver, Some(bundle))?,
+        tls: server_config(resolver, Some(bundle), suites)?,
         not_after: ends,
         mesh: Some(mesh),
         web_leaf: membership.web_chain.first().cloned(),
@@ -83,6 +85,7 @@ pub(super) fn of_member(
 pub(super) fn load_files(
     files: &caxton_config::Tls,
     callers: Option<&TrustBundle>,
+    suites: &CipherSuites,
 ) -> Result<CurrentCertificates, IdentityError> {
     let content = |path: &Path, reason: String| IdentityError::Content {
         path: path.to_owned(),
@@ -113,7 +116,7 @@ pub(super) fn load_files(
     let trusted = pem::decode_certificates(&read_text(path)?)
         .map_err(|error| content(path, error.to_string()))?;
     Ok(CurrentCertificates {
-        tls: server_config(resolver, callers)?,
+        tls: server_config(resolver, callers, suites)?,
         not_after: not_after.unwrap_or(SystemTime::UNIX_EPOCH),
         mesh: None,
         web_leaf: None,
@@ -161,7 +164,12 @@ mod tests {
             key: own.path().join("pki/member-1/web.key.pem"),
             ca: Some(trust_path(own.path())),
         };
-        let current = of_member(&membership(data.path()), Some(&files)).unwrap();
+        let current = of_member(
+            &membership(data.path()),
+            Some(&files),
+            &CipherSuites::default(),
+        )
+        .unwrap();
         let both = roots(data.path()).pem + &roots(own.path()).pem;
         assert_eq!(current.roots.pem, both);
     }

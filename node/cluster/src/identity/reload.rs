@@ -18,12 +18,12 @@ impl Identity {
         let _turn = self.turn.lock().unwrap_or_else(PoisonError::into_inner);
         let current = match &self.source {
             Source::Member { web: None, .. } => return Ok(false),
-            Source::Files(files) => load_files(files, None)?,
+            Source::Files(files) => load_files(files, None, self.suites())?,
             Source::Member { data, web, .. } => {
                 let Some(membership) = Membership::read(data, now)? else {
                     return Ok(false);
                 };
-                of_member(&membership, web.as_ref())?
+                of_member(&membership, web.as_ref(), self.suites())?
             }
         };
         self.current.store(Arc::new(current));

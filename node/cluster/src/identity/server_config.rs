@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use caxton_config::CipherSuites;
 use caxton_pki::{ExportableKey, TrustBundle};
 use rustls::{
     ServerConfig, SignatureScheme,
@@ -31,8 +32,11 @@ pub(super) fn certified(
 pub(super) fn server_config(
     resolver: ChainResolver,
     callers: Option<&TrustBundle>,
+    suites: &CipherSuites,
 ) -> Result<Arc<ServerConfig>, IdentityError> {
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let mut provider = rustls::crypto::aws_lc_rs::default_provider();
+    (provider.cipher_suites).retain(|one| suites.contains(one.suite().into()));
+    let provider = Arc::new(provider);
     let possession = callers.map(|bundle| ClientCertificateVerifier::new(bundle, &provider));
     let builder = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])

@@ -10,6 +10,7 @@ use caxton_capabilities::Name;
 
 use super::{Isolation, KeyProvider, hours, mins, secs};
 use crate::{
+    cipher_suites::CipherSuites,
     keys,
     lists::{Labels, Seeds},
     network::{AddressFilter, Networks},
@@ -120,6 +121,8 @@ section! {
         require_signed_deployment: bool = "true", word;
         /// How long the node works without contact to a majority of the control nodes.
         isolation_max: Duration = "24h", duration(secs(5), hours(24 * 30));
+        /// The cipher suites of the API.
+        api_cipher_suites: CipherSuites = "all", parsed;
     }
 }
 
