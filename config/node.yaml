@@ -213,6 +213,18 @@ console:
   # How long the password is then locked, 1s to 1d.
   #lockout_duration: 30m
 
+  # Characters of a new password, 12 to 64. Give all nodes the same rules for passwords.
+  #password_length_min: 12
+
+  # How many of lower case, upper case, digits and other characters a new password must have, 1 to 4.
+  #password_classes_min: 1
+
+  # How many of the operator's last passwords a new one must differ from, 0 to 12. The current one counts.
+  #password_history: 0
+
+  # The age at which a sign-in asks for a new password, 1s to 3650d, or `none`.
+  #password_age_max: none
+
 # The mesh: QUIC connections between the nodes of a cluster, on one UDP port.
 mesh:
   # IP address and port. If it is not set, a development node uses the next free port.

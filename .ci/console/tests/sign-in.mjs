@@ -110,7 +110,7 @@ export default async function (test, { cluster, browser, provider, oldLink }) {
 
     await page.getByLabel("Current password").fill(password);
     password = "a much better passphrase";
-    await page.getByLabel(/^New password,/).fill(password);
+    await page.getByLabel("New password", { exact: true }).fill(password);
     await page.getByLabel("New password again").fill(password);
     await page.getByLabel("One-time code").fill(await unused());
     await follow(page, "button", "Change the password");

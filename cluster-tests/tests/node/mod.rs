@@ -47,6 +47,7 @@ mod message_audit;
 mod metrics;
 mod offline_commands;
 mod output_formats;
+mod passwords;
 pub(crate) mod permissions;
 mod policies;
 mod projects;

@@ -4,6 +4,8 @@
 //! which every member and every backup has, reveals neither factor. The price: a new password needs the current one, or a new
 //! secret.
 
+mod strength;
+
 use std::time::Duration;
 
 use argon2::{Algorithm, Argon2, Block, Params, Version};
@@ -11,21 +13,8 @@ use aws_lc_rs::{constant_time::verify_slices_are_equal, hmac};
 use serde::{Deserialize, Serialize};
 use zeroize::{Zeroize, Zeroizing};
 
-/// Characters of a password: PCI DSS 4.0, requirement 8.3.6, and twice what NIST SP 800-63B requires to be accepted.
-const LENGTHS: std::ops::RangeInclusive<usize> = 12..=128;
-/// Different characters of a password.
-const DIFFERENT_MIN: usize = 5;
-/// Texts that are tried first, in lower case: a password must not be made of little else.
-const GUESSED: [&str; 8] = [
-    "password",
-    "passw0rd",
-    "caxton",
-    "qwertyuiop",
-    "qwerty",
-    "1234567890",
-    "123456",
-    "admin",
-];
+pub use self::strength::{WeakPassword, check_strength};
+
 /// Memory in KiB and passes: the second recommendation of RFC 9106, section 4, on one lane. About 150 ms.
 const COST: (u32, u32) = (64 << 10, 3);
 /// The most of both that a row may demand.
@@ -49,41 +38,27 @@ pub struct PasswordRow {
     /// Failed attempts since the last success or lock.
     failures: u32,
     locked_until_ms: u64,
+    /// When it was set; 0 if that is unknown.
+    #[serde(default)]
+    set_ms: u64,
+    /// The passwords before it, the newest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    earlier: Vec<EarlierPassword>,
+}
+
+/// SECURITY: without the secret of the codes, so that a former password does not reveal it.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct EarlierPassword {
+    memory_kib: u32,
+    passes: u32,
+    salt: [u8; 16],
+    verifier: [u8; 32],
 }
 
 impl std::fmt::Debug for PasswordRow {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("..")
     }
-}
-
-/// The text cannot be a password.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum WeakPassword {
-    #[error("a password must have 12 to 128 characters")]
-    Length,
-    #[error(
-        "the password is easy to guess: it repeats few characters, or consists of the operator's name and common words"
-    )]
-    Guessable,
-}
-
-/// Checks a new password of `operator`.
-pub fn check_strength(password: &str, operator: &str) -> Result<(), WeakPassword> {
-    if !LENGTHS.contains(&password.chars().count()) {
-        return Err(WeakPassword::Length);
-    }
-    let mut rest = Zeroizing::new(password.to_lowercase());
-    for word in GUESSED.iter().chain([&operator]) {
-        rest = Zeroizing::new(rest.replace(word, ""));
-    }
-    let different = rest
-        .char_indices()
-        .filter(|(at, letter)| rest.find(*letter) == Some(*at));
-    if different.count() < DIFFERENT_MIN {
-        return Err(WeakPassword::Guessable);
-    }
-    Ok(())
 }
 
 /// Both factors were valid.
@@ -145,6 +120,8 @@ impl PasswordRow {
             used_step: 0,
             failures: 0,
             locked_until_ms: 0,
+            set_ms: 0,
+            earlier: Vec::new(),
         }
     }
 
@@ -226,11 +203,48 @@ impl PasswordRow {
 
     /// This password as the successor of one with the same secret, whose used codes stay used.
     #[must_use]
-    pub const fn after(self, verified: &Verified) -> Self {
-        Self {
-            used_step: verified.step,
-            ..self
+    pub const fn after(mut self, verified: &Verified) -> Self {
+        self.used_step = verified.step;
+        self
+    }
+
+    /// This password as the one that is set now. With it, `history` passwords are remembered.
+    #[must_use]
+    pub fn succeeding(mut self, before: Option<&Self>, history: usize, now_ms: u64) -> Self {
+        let earlier = before.into_iter().flat_map(Self::last_passwords);
+        self.earlier = earlier.take(history.saturating_sub(1)).collect();
+        self.set_ms = now_ms;
+        self
+    }
+
+    fn last_passwords(&self) -> impl Iterator<Item = EarlierPassword> {
+        let own = EarlierPassword {
+            memory_kib: self.memory_kib,
+            passes: self.passes,
+            salt: self.salt,
+            verifier: self.verifier,
+        };
+        [own].into_iter().chain(self.earlier.iter().cloned())
+    }
+
+    /// Whether this is one of the `last` passwords. It hashes each, which blocks. `None` if the memory for that is lacking.
+    pub fn is_among_last(&self, password: &str, last: usize) -> Option<bool> {
+        let mut is_found = false;
+        for earlier in self.last_passwords().take(last) {
+            let row = Self {
+                memory_kib: earlier.memory_kib,
+                passes: earlier.passes,
+                salt: earlier.salt,
+                ..Self::decoy()
+            };
+            let (verifier, _) = row.derive(password, &[0; 20])?;
+            is_found |= verify_slices_are_equal(&verifier, &earlier.verifier).is_ok();
         }
+        Some(is_found)
+    }
+
+    pub fn has_expired(&self, age_max: Option<Duration>, now_ms: u64) -> bool {
+        age_max.is_some_and(|max| Duration::from_millis(now_ms.saturating_sub(self.set_ms)) >= max)
     }
 
     pub const fn is_locked(&self, now_ms: u64) -> bool {
@@ -357,27 +371,31 @@ mod tests {
     }
 
     #[test]
-    fn short_and_guessable_passwords_are_refused() {
-        assert_eq!(
-            check_strength("elevenchars", "ada"),
-            Err(WeakPassword::Length)
-        );
-        assert_eq!(
-            check_strength(&"long enough ".repeat(11), "ada"),
-            Err(WeakPassword::Length)
-        );
-        for guessable in [
-            "aaaaaaaaaaaa",
-            "Password1234",
-            "lovelace123456!",
-            "qwertyuiop12",
-        ] {
-            assert_eq!(
-                check_strength(guessable, "lovelace"),
-                Err(WeakPassword::Guessable),
-                "{guessable}"
-            );
+    fn history_has_as_many_passwords_as_are_configured() {
+        let mut current = row("password 0");
+        for number in 1..=5 {
+            current = row(&format!("password {number}")).succeeding(Some(&current), 3, NOW_MS);
         }
-        assert_eq!(check_strength("übergrößenträger", "ada"), Ok(()));
+        let is_among = |number, last| current.is_among_last(&format!("password {number}"), last);
+        assert_eq!(
+            [5, 4, 3, 2].map(|number| is_among(number, 3)),
+            [true, true, true, false].map(Some)
+        );
+        assert_eq!([is_among(4, 1), is_among(5, 0)], [Some(false); 2]);
+        assert_eq!(current.earlier.len(), 2);
+    }
+
+    #[test]
+    fn password_of_unknown_age_has_expired_once_an_age_is_set() {
+        let (day, dated) = (
+            Duration::from_secs(86_400),
+            row(PASSWORD).succeeding(None, 0, NOW_MS),
+        );
+        assert!(!dated.has_expired(Some(day), NOW_MS + 86_399_999));
+        assert!(dated.has_expired(Some(day), NOW_MS + 86_400_000));
+        let stored = serde_json::to_string(&row(PASSWORD)).unwrap();
+        let undated: PasswordRow =
+            serde_json::from_str(&stored.replace(",\"set_ms\":0", "")).unwrap();
+        assert!(undated.has_expired(Some(day), NOW_MS) && !undated.has_expired(None, NOW_MS));
     }
 }

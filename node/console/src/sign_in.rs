@@ -55,8 +55,14 @@ impl SignIn<'_> {
             (true, "/link") => self.by_link().await,
             (true, "/certificate") => self.by_certificate().await,
             (true, "/password") => {
-                self.by_password(self.fields.get("operator"), None, self.next())
-                    .await
+                let is_changed = !self.fields.verbatim("new_password").is_empty();
+                match is_changed.then(|| new_password(self.fields)).transpose() {
+                    Ok(new) => {
+                        self.by_password(self.fields.get("operator"), new, self.next())
+                            .await
+                    }
+                    Err(trouble) => Err(trouble),
+                }
             }
             (false, "/provider") => self.to_provider().await,
             (false, "/callback") => self.by_provider().await,
@@ -124,7 +130,7 @@ impl SignIn<'_> {
                 .note(text)
                 .with(link),
         );
-        let fields = vec![
+        let mut fields = vec![
             next(),
             Field {
                 value: self.fields.get("operator").to_owned(),
@@ -133,6 +139,11 @@ impl SignIn<'_> {
             Field::credential("password", "Password", "current-password"),
             Field::credential("code", "One-time code", "one-time-code"),
         ];
+        let has_expired =
+            status == Some(StatusCode::CONFLICT) && !self.fields.get("operator").is_empty();
+        if has_expired || !self.fields.verbatim("new_password").is_empty() {
+            fields.extend(new_password_fields());
+        }
         sections.push(
             Section::new("password", "With a password", "").with(Form::post(
                 "/console/sign-in/password",
@@ -360,15 +371,27 @@ impl SignIn<'_> {
     }
 }
 
-/// Replaces the operator's password, which ends the sessions that a password or the provider has opened, and signs in again.
-pub(crate) async fn change_password(visit: &Visit, head: &Parts) -> Fetched<Response> {
-    let new_password = visit.fields.verbatim("new_password");
-    if new_password != visit.fields.verbatim("repeated") {
+pub(crate) fn new_password_fields() -> [Field; 2] {
+    [
+        Field::credential("new_password", "New password", "new-password"),
+        Field::credential("repeated", "New password again", "new-password"),
+    ]
+}
+
+fn new_password(fields: &Fields) -> Fetched<SecretText> {
+    let new = fields.verbatim("new_password");
+    if new != fields.verbatim("repeated") {
         return Err(trouble(
             codes::INVALID_VALUE,
             "the two new passwords differ",
         ));
     }
+    Ok(SecretText(new.to_owned()))
+}
+
+/// Replaces the operator's password, which ends the sessions that a password or the provider has opened, and signs in again.
+pub(crate) async fn change_password(visit: &Visit, head: &Parts) -> Fetched<Response> {
+    let new_password = new_password(&visit.fields)?;
     let sign_in = SignIn {
         console: &visit.console,
         node: &*visit.node,
@@ -377,11 +400,7 @@ pub(crate) async fn change_password(visit: &Visit, head: &Parts) -> Fetched<Resp
     };
     let operator = visit.who.principal.trim_start_matches("operator:");
     let response = sign_in
-        .by_password(
-            operator,
-            Some(SecretText(new_password.to_owned())),
-            "/console/account",
-        )
+        .by_password(operator, Some(new_password), "/console/account")
         .await?;
     if let Some(newest) = visit.console.sessions.of(&visit.who.principal).last() {
         locked(&newest.state).notice = Some("The password was changed.".to_owned());

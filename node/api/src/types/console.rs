@@ -30,7 +30,7 @@ pub struct ConsoleLink {
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct NewPassword {
-    /// 12 to 128 characters, at least 5 different ones.
+    /// 12 to 128 characters, at least 5 different ones. The settings `console.password_…` can demand more.
     pub password: SecretText,
 }
 

@@ -8,8 +8,9 @@ use crate::{
     console,
     identities::Identities,
     network::Networks,
+    units::InvalidValue,
     users::Origins,
-    values::{bytes, count, duration, parsed, path, socket_address, visible, word},
+    values::{Given, bytes, count, duration, parsed, path, socket_address, visible, word},
 };
 
 section! {
@@ -101,7 +102,21 @@ section! {
         lockout_attempts: u32 = "5", count(1, 100);
         /// How long it is locked.
         lockout_duration: Duration = "30m", duration(secs(1), hours(24));
+        /// Characters of a new password.
+        password_length_min: usize = "12", count(12, 64);
+        /// How many of lower case, upper case, digits and other characters a new password must have.
+        password_classes_min: usize = "1", count(1, 4);
+        /// How many of an operator's last passwords a new one must differ from.
+        password_history: usize = "0", count(0, 12);
+        /// The age at which a password must be changed.
+        password_age_max: Option<Duration> = "none", age;
     }
+}
+
+/// `none` or a duration.
+fn age(given: Given<'_>) -> Result<Option<Duration>, InvalidValue> {
+    let age = || duration(secs(1), hours(24 * 3_650))(given);
+    (given.text != "none").then(age).transpose()
 }
 
 section! {

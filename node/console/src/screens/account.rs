@@ -30,20 +30,12 @@ pub(crate) fn page(visit: &Visit, refusal: Option<Trouble>) -> Page {
             ),
             ("Credential", Cell::code(&who.credential)),
         ]));
-    let form = Form::post(
-        "/console/account",
-        "Change the password",
-        vec![
-            Field::credential("password", "Current password", "current-password"),
-            Field::credential("code", "One-time code", "one-time-code"),
-            Field::credential(
-                "new_password",
-                "New password, at least 12 characters",
-                "new-password",
-            ),
-            Field::credential("repeated", "New password again", "new-password"),
-        ],
-    );
+    let mut fields = vec![
+        Field::credential("password", "Current password", "current-password"),
+        Field::credential("code", "One-time code", "one-time-code"),
+    ];
+    fields.extend(crate::sign_in::new_password_fields());
+    let form = Form::post("/console/account", "Change the password", fields);
     let mut password = Section::new("password", "Password", format!("caxton operator password {}", quoted(name)))
         .half()
         .note("The command sets a first password, with a new secret for one-time codes. This form keeps the secret.")

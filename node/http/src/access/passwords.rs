@@ -4,14 +4,16 @@ use std::collections::BTreeSet;
 
 use axum::Json;
 use caxton_access::{
-    password::{CodeSecret, PasswordRow, base32, check_strength},
+    password::{CodeSecret, PasswordRow, WeakPassword, base32, check_strength},
     state::Access,
 };
+use caxton_actors::ports::unix_ms;
 use caxton_api::{
     codes,
     types::{NewPassword, SecondFactor, SecretText},
 };
 use caxton_capabilities::{Name, Reason};
+use caxton_config::Console;
 
 use super::{
     certificates::{credential_action, require_active},
@@ -24,8 +26,36 @@ use crate::{
     problem::{Answer, Failure},
 };
 
-pub(crate) fn no_memory() -> Failure {
+fn no_memory() -> Failure {
     Failure::new(codes::BUSY, "the node lacks the memory to hash a password")
+}
+
+fn refused(weak: WeakPassword) -> Failure {
+    Failure::invalid(weak.to_string())
+}
+
+pub(crate) fn require_strength(password: &str, operator: &str, rules: &Console) -> Answer<()> {
+    let (length, classes) = (rules.password_length_min, rules.password_classes_min);
+    check_strength(password, operator, length, classes).map_err(refused)
+}
+
+/// The row of a password that replaces `before`. Blocks.
+pub(crate) fn next_row(
+    password: &str,
+    before: Option<&PasswordRow>,
+    (secret, salt): (&CodeSecret, [u8; 16]),
+    rules: &Console,
+    now_ms: u64,
+) -> Answer<PasswordRow> {
+    // Otherwise an expired password could replace itself.
+    let last = usize::from(rules.password_age_max.is_some()).max(rules.password_history);
+    if let Some(before) = before
+        && before.is_among_last(password, last).ok_or_else(no_memory)?
+    {
+        return Err(refused(WeakPassword::Reused(last)));
+    }
+    let row = PasswordRow::create(password, secret, salt).ok_or_else(no_memory)?;
+    Ok(row.succeeding(before, last, now_ms))
 }
 
 pub(crate) async fn set_password(call: &Call) -> Answer<Plan<'_>> {
@@ -34,8 +64,13 @@ pub(crate) async fn set_password(call: &Call) -> Answer<Plan<'_>> {
         .permit_credential(credential_action(call, &operator))
         .await?;
     require_active(node, &operator)?;
-    check_strength(&password.0, operator.as_str())
-        .map_err(|weak| Failure::invalid(weak.to_string()))?;
+    let (rules, now_ms) = (node.config.console.clone(), unix_ms(node.environment.now()));
+    require_strength(&password.0, operator.as_str(), &rules)?;
+    // SECURITY: a dry run would let the caller test guesses without changing the password.
+    let before = call.context.access().operators.get(&operator).cloned();
+    let before = before
+        .and_then(|row| row.password)
+        .filter(|_| !call.is_dry_run);
     let (secret, salt) = (
         CodeSecret::new(node.environment.bytes()),
         node.environment.bytes(),
@@ -44,11 +79,19 @@ pub(crate) async fn set_password(call: &Call) -> Answer<Plan<'_>> {
     let (row, turn) = call
         .context
         .console
-        .hash(move || PasswordRow::create(&password.0, &secret, salt))
+        .hash(move || {
+            next_row(
+                &password.0,
+                before.as_ref(),
+                (&secret, salt),
+                &rules,
+                now_ms,
+            )
+        })
         .await?;
     drop(turn);
     let (row, record) = (
-        row.ok_or_else(no_memory)?,
+        row?,
         change_record(node, Some("the password was set".to_owned()))?,
     );
     let cluster = node

@@ -12,7 +12,7 @@ use axum::{
     response::{IntoResponse as _, Response},
 };
 use caxton_access::{
-    password::{Attempt, PasswordRow, check_strength},
+    password::{Attempt, PasswordRow},
     service::Author,
     state::{Access, ChangeError, ChangeRecord, KeyRow},
 };
@@ -27,7 +27,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::ConsoleService;
 use crate::{
-    access::passwords::no_memory,
+    access::passwords::{next_row, require_strength},
     authenticate::origin,
     extract::{UnauthenticatedRequest, any_body, parse, shown},
     permit::Shared,
@@ -194,7 +194,7 @@ impl ConsoleService {
             },
         ) = (&self.app, factors);
         if let Some(new) = &new_password {
-            check_strength(&new.0, typed).map_err(|weak| Failure::invalid(weak.to_string()))?;
+            require_strength(&new.0, typed, &app.config.console)?;
         }
         let known = typed.parse::<Name>().ok().and_then(|name| {
             let row = app.access.in_force().access.operators.get(&name).cloned()?;
@@ -204,10 +204,19 @@ impl ConsoleService {
             .as_ref()
             .map_or(PasswordRow::decoy(), |(_, row, _)| row.clone());
         let (now_ms, salt) = (unix_ms(app.environment.now()), app.environment.bytes());
+        let rules = app.config.console.clone();
         let verify = move || {
             let verified = row.verify(&password.0, &code.0, now_ms)?;
-            let successor =
-                new_password.map(|new| PasswordRow::create(&new.0, &verified.secret, salt));
+            let successor = match new_password {
+                Some(new) => {
+                    next_row(&new.0, Some(&row), (&verified.secret, salt), &rules, now_ms).map(Some)
+                }
+                None if row.has_expired(rules.password_age_max, now_ms) => Err(Failure::new(
+                    codes::CONFLICT,
+                    "the password has expired: enter it again, with a new one",
+                )),
+                None => Ok(None),
+            };
             Some((verified, successor))
         };
         // SECURITY: the turn lasts until the attempt is counted.
@@ -231,16 +240,14 @@ impl ConsoleService {
             let reason = "the password or the code is not valid";
             return Err(self.refuse(origin, &actor, reason, NOT_VALID).await);
         }
-        let successor = successor
-            .flatten()
-            .map(|row| row.ok_or_else(no_memory))
-            .transpose()?;
+        let successor = successor.unwrap_or(Ok(None));
         let (key, settings) = (
             self.key(&operator, BTreeSet::new(), &app.environment.bytes::<16>()),
             &app.config.console,
         );
         let change = |access: &mut Access| {
             let row = access.password_mut(&operator)?;
+            let before = row.clone();
             let attempt = row.attempt(
                 verified.as_ref(),
                 app.environment.expiry_ms(),
@@ -248,6 +255,11 @@ impl ConsoleService {
                 settings.lockout_duration,
             );
             if let (Attempt::Accepted, Some(verified)) = (attempt, &verified) {
+                // SECURITY: only a caller who could sign in learns that the password is old or was used. The code stays valid.
+                let Ok(successor) = &successor else {
+                    *row = before;
+                    return Ok(attempt);
+                };
                 if let Some(successor) = successor.clone() {
                     let record = ChangeRecord {
                         reason: "the password was changed".to_owned(),
@@ -272,7 +284,7 @@ impl ConsoleService {
             .answer
         {
             Attempt::Accepted => {
-                if successor.is_some() {
+                if successor?.is_some() {
                     self.record(
                         origin,
                         EventType::PasswordChanged,
