@@ -687,7 +687,8 @@ audit:
     # rotate it.
     #file:
 
-    # Format of an entry: `syslog` (the stored line), `ndjson` (with sequence number and hash) or `ocsf` (OCSF 1.9.0).
+    # Format of an entry: `syslog` (the stored line), `ndjson` (with sequence number and hash), `ocsf` (OCSF 1.9.0) or
+    # `nested` (with `actor`, `resource` and `context` as objects).
     #format: syslog
 
 metrics:

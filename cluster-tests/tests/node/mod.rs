@@ -9,6 +9,7 @@
 mod access;
 mod actor_restarts;
 mod audit;
+mod audit_export;
 mod batches;
 pub(crate) mod calls;
 mod certificates;

@@ -27,11 +27,13 @@ pub const REASON_BYTES_MAX: usize = 512;
 pub const NAME_BYTES_MAX: usize = 128;
 /// A policy's rule.
 pub const RULE_BYTES_MAX: usize = 256;
-/// A W3C trace id has 32 digits; a tenant's name 64 characters.
+/// A `User-Agent`: browsers send up to about 150 bytes.
+pub const USER_AGENT_BYTES_MAX: usize = 160;
+/// A W3C trace id has 32 digits; a tenant's name 64 characters, and a fingerprint too.
 pub const ID_BYTES_MAX: usize = 64;
 /// Principals on whose behalf the actor acted: more than a delegation may have.
 pub const CHAIN_MAX: usize = 16;
-/// Longest line. All fields at their bounds, each byte escaped, come to 13 KiB; this leaves room for the names of fields.
+/// Longest line. All fields at their bounds, each byte escaped, come to 14 KiB; this leaves room for the names of fields.
 pub const LINE_BYTES_MAX: usize = 16 << 10;
 
 /// Milliseconds since 1970 in UTC, shown as RFC 3339 with three decimals and `Z`.
@@ -171,6 +173,12 @@ pub struct Context {
     /// On whose behalf the actor acted, from the first that gave authority to the last.
     #[serde(default, skip_serializing_if = "Chain::is_empty")]
     pub chain: Chain,
+    /// The `User-Agent` of the request, as the client has sent it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user_agent: Option<Text<USER_AGENT_BYTES_MAX>>,
+    /// SHA-256 of the client certificate that was presented.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificate_fingerprint: Option<Text<ID_BYTES_MAX>>,
 }
 
 /// At most [`CHAIN_MAX`] principals.
@@ -258,7 +266,7 @@ impl Event {
         Self {
             timestamp,
             event_type,
-            severity: Severity::Info,
+            severity: event_type.severity(),
             actor: Text::escape(actor),
             action: Text::escape(action),
             resource: Text::escape(resource),

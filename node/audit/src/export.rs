@@ -1,6 +1,7 @@
 //! Forms in which others take the log. They are made from stored lines and are never stored or hashed themselves.
 
 pub mod ndjson;
+mod nested;
 pub mod ocsf;
 pub mod syslog;
 
@@ -20,6 +21,8 @@ pub enum Form {
     Ndjson,
     /// An OCSF document.
     Ocsf,
+    /// An object with `actor`, `resource` and `context` as objects.
+    Nested,
 }
 
 /// A line of the log for a syslog receiver over TLS: RFC 5424, with a length prefix. A line without a
@@ -67,6 +70,7 @@ fn body(
     Ok(match form {
         Form::Line => event.to_line(),
         Form::Ndjson => ndjson::Exported::of(record)?.to_json(),
+        Form::Nested => nested::to_json(origin, record.sequence, record.line.leaf(), event),
         Form::Ocsf => ocsf::Document::new(origin, record.sequence, event).to_json(),
     })
 }
@@ -95,7 +99,7 @@ mod tests {
             },
         ];
         for line in lines {
-            for form in [Form::Line, Form::Ndjson, Form::Ocsf] {
+            for form in [Form::Line, Form::Ndjson, Form::Ocsf, Form::Nested] {
                 let text = framed_text(form, line.clone());
                 let (length, message) = text.split_once(' ').unwrap();
                 assert_eq!(length.parse(), Ok(message.len()));
@@ -119,7 +123,7 @@ mod tests {
             leaf: Hash([7; 32]),
             run: 9,
         };
-        for form in [Form::Line, Form::Ndjson, Form::Ocsf] {
+        for form in [Form::Line, Form::Ndjson, Form::Ocsf, Form::Nested] {
             for line in [Line::Text(event.to_line().into_bytes()), erased.clone()] {
                 let (has_event, record) = (line != erased, Record { sequence: 7, line });
                 let text = String::from_utf8(lined(form, &origin, &record).unwrap()).unwrap();
@@ -127,7 +131,9 @@ mod tests {
                 let object: serde_json::Value = serde_json::from_str(object).unwrap();
                 assert!(rest.is_empty() && object.is_object(), "{text}");
                 assert_eq!(object.get("erased_by").is_none(), has_event);
-                let is_line = object.get("event_type").is_some();
+                let is_line = object
+                    .get("actor")
+                    .is_some_and(serde_json::Value::is_string);
                 assert_eq!(is_line, has_event && form == Form::Line, "{text}");
             }
         }

@@ -53,7 +53,7 @@ pub use event::{
     ACTION_BYTES_MAX, ACTOR_BYTES_MAX, CHAIN_MAX, Category, Chain, ChainTooLong, Context, Ending,
     Event, EventType, ID_BYTES_MAX, LINE_BYTES_MAX, NAME_BYTES_MAX, Outcome, ParseEventTypeError,
     REASON_BYTES_MAX, RESOURCE_BYTES_MAX, RULE_BYTES_MAX, ReadEventError, Retention, Severity,
-    Text, TextError, Timestamp, TimestampError,
+    Text, TextError, Timestamp, TimestampError, USER_AGENT_BYTES_MAX,
 };
 pub use flood::{Flood, SOURCES_MAX};
 pub use key::{AuditKey, AuditKeyError, KeyKind, VerifierKey};

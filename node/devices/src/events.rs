@@ -35,13 +35,16 @@ impl Devices {
     }
 
     pub(crate) fn session_event(&self, kind: EventType, session: &Session) -> Event {
-        self.event(
+        let mut event = self.event(
             kind,
             "connect",
             &session.agent,
             session.id(),
             session.address(),
-        )
+        );
+        event.context.certificate_fingerprint =
+            Some(Text::escape(&session.certificate.to_string()));
+        event
     }
 
     pub(crate) fn audit_denied_session(&self, session: &Session, refusal: &Refusal) {

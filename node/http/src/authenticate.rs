@@ -228,6 +228,15 @@ fn limit_class(request: &Request) -> LimitClass {
     operation(request).map_or(LimitClass::Ordinary, |operation| operation.limit)
 }
 
+/// The `User-Agent`, with one byte more than an audit event takes, so that the event marks it as truncated.
+pub(crate) fn user_agent(headers: &HeaderMap) -> Option<Arc<str>> {
+    let sent = headers.get(header::USER_AGENT)?.as_bytes();
+    let start = sent
+        .get(..=caxton_audit::USER_AGENT_BYTES_MAX)
+        .unwrap_or(sent);
+    Some(String::from_utf8_lossy(start).into())
+}
+
 pub(super) fn origin(context: &HandlerContext, request: &Request) -> UnauthenticatedRequest {
     let mark = dry_run::mark(request.uri().query());
     let forwarded_by = request.extensions().get::<Arc<ForwardedBy>>();
@@ -241,8 +250,13 @@ pub(super) fn origin(context: &HandlerContext, request: &Request) -> Unauthentic
     );
     let trace = request.extensions().get().map(|RequestTrace(trace)| *trace);
     let is_emergency = limit_class(request) == LimitClass::Emergency;
+    let user_agent = user_agent(request.headers());
+    let presented = request.extensions().get::<Arc<Presented>>();
+    let fingerprint = presented.and_then(|presented| presented.fingerprint);
     if let Some(by) = forwarded_by {
         return UnauthenticatedRequest {
+            user_agent,
+            fingerprint,
             operation: format!("{operation} via {}", by.node),
             address: by.address,
             trace,
@@ -256,6 +270,8 @@ pub(super) fn origin(context: &HandlerContext, request: &Request) -> Unauthentic
     let trusted = &context.config().api.trusted_proxies;
     UnauthenticatedRequest {
         operation,
+        user_agent,
+        fingerprint,
         address: peer.and_then(|Peer(peer)| client(peer.ip(), request.headers(), trusted)),
         trace,
         forwarded_by: None,

@@ -42,8 +42,9 @@ const FORM_BYTES_MAX: usize = 800 << 10;
 const SHORT_FORM_BYTES_MAX: usize = 8 << 10;
 /// Passwords that wait to be hashed. One is hashed at a time, with 64 MiB.
 const HASHES_WAITING_MAX: usize = 16;
-/// The headers by which a proxy reports the browser's address.
-const OF_PROXIES: [HeaderName; 2] = [
+/// The headers that describe the browser; by the last two a proxy reports its address.
+const OF_BROWSER: [HeaderName; 3] = [
+    header::USER_AGENT,
     header::FORWARDED,
     HeaderName::from_static("x-forwarded-for"),
 ];
@@ -156,12 +157,12 @@ struct Browser {
     origin: UnauthenticatedRequest,
     peer: Option<Peer>,
     presented: Option<Arc<Presented>>,
-    of_proxies: HeaderMap,
+    of_browser: HeaderMap,
 }
 
 impl Node for Browser {
     fn call(&self, mut request: Request<Body>) -> BoxFuture<'static, Response> {
-        request.headers_mut().extend(self.of_proxies.clone());
+        request.headers_mut().extend(self.of_browser.clone());
         request.extensions_mut().insert(FromConsole);
         self.peer
             .and_then(|peer| request.extensions_mut().insert(peer));
@@ -233,12 +234,12 @@ pub(super) async fn serve(
     let headers = request
         .headers()
         .iter()
-        .filter(|(name, _)| OF_PROXIES.contains(name));
+        .filter(|(name, _)| OF_BROWSER.contains(name));
     let browser = Browser {
         origin: origin(&context, &request),
         peer: request.extensions().get().copied(),
         presented: request.extensions().get().cloned(),
-        of_proxies: headers
+        of_browser: headers
             .map(|(name, value)| (name.clone(), value.clone()))
             .collect(),
         context: Arc::clone(&context),

@@ -46,6 +46,7 @@ pub(super) struct Presented {
     chain: Arc<[Vec<u8>]>,
     /// Identifier in logs, with the serial number for revocation.
     credential: String,
+    pub(super) fingerprint: Option<caxton_pki::Fingerprint>,
     is_post_quantum: bool,
 }
 
@@ -124,6 +125,7 @@ impl Credentials {
         let is_post_quantum = leaf.as_ref().is_some_and(|leaf| leaf.is_post_quantum);
         let serial = leaf.map(|leaf| leaf.serial);
         Presented {
+            fingerprint: chain.first().map(|leaf| caxton_pki::fingerprint(leaf)),
             is_post_quantum,
             credential: format!("crt_{}", serial.unwrap_or_default()),
             verified: self.verify(chain).map(Arc::new),

@@ -109,6 +109,10 @@ pub(super) struct UnauthenticatedRequest {
     /// Address of the client; none if a trusted proxy did not report it.
     pub(super) address: Option<IpAddr>,
     pub(super) trace: Option<TraceId>,
+    /// The start of the client's `User-Agent`.
+    pub(super) user_agent: Option<Arc<str>>,
+    /// Of the client's certificate, also of an invalid one.
+    pub(super) fingerprint: Option<caxton_pki::Fingerprint>,
     /// The member that forwarded the request.
     pub(super) forwarded_by: Option<Arc<ForwardedBy>>,
     /// Whether the console of this node or of that member has made the request.

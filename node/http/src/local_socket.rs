@@ -197,6 +197,8 @@ async fn as_owner(
                 dry_run::mark(request.uri().query())
             ),
             address: None,
+            user_agent: crate::authenticate::user_agent(request.headers()),
+            fingerprint: None,
             trace: request.extensions().get().map(|RequestTrace(trace)| *trace),
             forwarded_by: None,
         },

@@ -26,8 +26,9 @@ use crate::{
 };
 
 /// The headers that identify a client.
-const OF_CLIENT: [HeaderName; 3] = [
+const OF_CLIENT: [HeaderName; 4] = [
     header::AUTHORIZATION,
+    header::USER_AGENT,
     header::FORWARDED,
     HeaderName::from_static("x-forwarded-for"),
 ];

@@ -34,6 +34,8 @@ fn context(origin: &UnauthenticatedRequest, node: &Name) -> Context {
             .address
             .map(|address| Text::escape(&address.to_string())),
         trace_id: origin.trace.map(|trace| Text::escape(&trace.to_string())),
+        user_agent: origin.user_agent.as_deref().map(Text::escape),
+        certificate_fingerprint: origin.fingerprint.map(|one| Text::escape(&one.to_string())),
         ..Context::default()
     }
 }

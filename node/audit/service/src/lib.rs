@@ -438,6 +438,7 @@ impl Audit {
                 ExportForm::Syslog => Form::Line,
                 ExportForm::Ndjson => Form::Ndjson,
                 ExportForm::Ocsf => Form::Ocsf,
+                ExportForm::Nested => Form::Nested,
             },
             target: Arc::new(match &to.to {
                 ExportTo::Syslog { address, ca } => Target::Syslog(Receiver::new(address, ca)?),

@@ -44,9 +44,14 @@ pub(super) const fn batch_max(others: usize) -> usize {
 
 /// Whether an event fits into its share of a batch, which ids of entities can exceed. Most events need not be encoded for that.
 fn fits(event: &Event) -> bool {
+    let context = &event.context;
+    let (agent, fingerprint) = (&context.user_agent, &context.certificate_fingerprint);
+    let client = agent.as_ref().map_or(0, |agent| {
+        agent.as_str().len() + ",\"user_agent\":\"\"".len()
+    });
     // JSON needs at most two bytes for each.
-    let parties = 2 * (event.actor.as_str().len() + event.resource.as_str().len());
-    (parties <= PARTIES_BYTES_MAX && event.context.chain.as_slice().is_empty())
+    let parties = 2 * (event.actor.as_str().len() + event.resource.as_str().len() + client);
+    (parties <= PARTIES_BYTES_MAX && context.chain.is_empty() && fingerprint.is_none())
         || event.to_line().len() + SUMMARY_BYTES_MAX < EVENT_BYTES_MAX
 }
 

@@ -36,14 +36,20 @@ impl Summaries {
             text(event.context.rule.as_ref()),
         ];
         let key = (event.timestamp.as_millis().div_euclid(1_000), names);
-        let address = event.context.address.clone();
+        let context = event.context.clone();
         let summary = self.0.entry(key).or_insert(Summary {
             first: event,
             traces: Vec::new(),
         });
-        if summary.first.context.address != address {
-            summary.first.context.address = None;
-        }
+        let common = &mut summary.first.context;
+        common
+            .address
+            .take_if(|own| Some(&*own) != context.address.as_ref());
+        common
+            .user_agent
+            .take_if(|own| Some(&*own) != context.user_agent.as_ref());
+        (common.certificate_fingerprint)
+            .take_if(|own| Some(&*own) != context.certificate_fingerprint.as_ref());
         summary.traces.push(trace);
     }
 

@@ -7,6 +7,8 @@ use std::{fmt, str::FromStr};
 
 use serde::{Deserialize, Serialize};
 
+use super::Severity;
+
 /// The first word of an event's type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Category {
@@ -186,6 +188,23 @@ kinds! {
 }
 
 impl EventType {
+    /// The severity of its events, unless their author knows a higher one.
+    #[must_use]
+    pub fn severity(self) -> Severity {
+        match self {
+            Self::AgentCompromised | Self::Frozen => Severity::High,
+            Self::AgentRevoked
+            | Self::CertificateRevoked
+            | Self::EnrollmentTokenRevoked
+            | Self::KeyRevoked
+            | Self::OperatorRevoked
+            | Self::SessionsTerminated
+            | Self::TenantBlocked
+            | Self::TokenRevoked => Severity::Medium,
+            _ => Severity::Info,
+        }
+    }
+
     /// The retention period for its text.
     #[must_use]
     pub fn retention(self) -> Retention {
@@ -245,6 +264,15 @@ mod tests {
             "agent.exploded".parse::<EventType>(),
             Err(ParseEventTypeError)
         );
+    }
+
+    #[test]
+    fn no_revocation_has_the_severity_info() {
+        let revocations = EventType::ALL
+            .iter()
+            .filter(|kind| kind.as_str().ends_with("revoked"));
+        let severities: Vec<_> = revocations.map(|kind| kind.severity()).collect();
+        assert_eq!(severities, [Severity::Medium; 6]);
     }
 
     #[test]

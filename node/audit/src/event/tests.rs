@@ -87,6 +87,8 @@ fn largest_event_fits_into_a_line() {
         trace_id: Some(Text::escape(&quotes(ID_BYTES_MAX))),
         tenant: Some(Text::escape(&quotes(ID_BYTES_MAX))),
         rule: Some(Text::escape(&quotes(RULE_BYTES_MAX))),
+        user_agent: Some(Text::escape(&quotes(USER_AGENT_BYTES_MAX))),
+        certificate_fingerprint: Some(Text::escape(&quotes(ID_BYTES_MAX))),
         chain: vec![Text::escape(&quotes(ACTOR_BYTES_MAX)); CHAIN_MAX]
             .try_into()
             .unwrap(),

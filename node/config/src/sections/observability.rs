@@ -87,6 +87,8 @@ words! {
         Ndjson = "ndjson",
         /// An OCSF document.
         Ocsf = "ocsf",
+        /// An object with `actor`, `resource` and `context` as objects.
+        Nested = "nested",
     }
 }
 

@@ -139,6 +139,8 @@ fn key_of_a_session_creates_no_credentials() {
                 operation: "POST /api/v1/keys".into(),
                 address: None,
                 trace: None,
+                user_agent: None,
+                fingerprint: None,
                 forwarded_by: None,
                 is_console: true,
                 is_emergency: false,

@@ -359,6 +359,9 @@ pub(super) fn head(
         let (name, value) = traceparent(trace);
         headers.add(&name, &value);
     }
+    if let Some(user_agent) = &origin.user_agent {
+        headers.add(&header::USER_AGENT, user_agent);
+    }
     if origin.is_console {
         headers.add(&CONSOLE, "1");
     }
