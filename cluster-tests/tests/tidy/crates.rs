@@ -76,6 +76,7 @@ pub(crate) const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "node/keys",
         &[
+            "caxton-aws",
             "caxton-capabilities",
             "caxton-config",
             "caxton-egress",
@@ -83,6 +84,15 @@ pub(crate) const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "caxton-files",
             "caxton-pkcs11",
             "caxton-pki",
+        ],
+    ),
+    (
+        "node/aws",
+        &[
+            "caxton-capabilities",
+            "caxton-config",
+            "caxton-egress",
+            "caxton-environment",
         ],
     ),
     (
@@ -439,6 +449,7 @@ const FORBIDDEN_APIS: &[(&str, &[&str])] = &[
     ),
     ("node/access/src", BELOW_API_AND_SANDBOX),
     ("node/audit/service/src", BELOW_API_AND_SANDBOX),
+    ("node/aws/src", BELOW_API_AND_SANDBOX),
     ("node/ca/src", BELOW_API_AND_SANDBOX),
     ("node/cluster/src", BELOW_API_AND_SANDBOX),
     ("node/environment/src", BELOW_API_AND_SANDBOX),

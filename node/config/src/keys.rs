@@ -5,11 +5,12 @@ use std::{fmt, net::IpAddr, path::PathBuf, str::FromStr};
 use http::Uri;
 
 use super::{
+    aws::{self, AwsSettings},
     console::https_url,
     resolve::Resolver,
     sections::{
-        AwsKmsSettings, Encryption, FormerToken, GoogleKmsSettings, KeyProvider, Pkcs11Settings,
-        SecretSettings, Security,
+        Encryption, FormerToken, GoogleKmsSettings, KeyProvider, Pkcs11Settings, SecretSettings,
+        Security,
     },
     units::{InvalidValue, shown},
     values::{Given, Words, parsed, word},
@@ -24,7 +25,7 @@ pub struct KeyProviders {
     /// A PKCS#11 token.
     pub pkcs11: Pkcs11Settings,
     /// AWS KMS.
-    pub aws_kms: AwsKmsSettings,
+    pub aws_kms: AwsSettings,
     /// Google Cloud KMS.
     pub google_kms: GoogleKmsSettings,
 }
@@ -193,7 +194,10 @@ pub(super) fn read(
     security: Option<&Security>,
 ) -> Option<KeyProviders> {
     let (pkcs11, former) = (Pkcs11Settings::read(from), FormerToken::read(from));
-    let (aws_kms, google_kms) = (AwsKmsSettings::read(from), GoogleKmsSettings::read(from));
+    let (aws_kms, google_kms) = (
+        AwsSettings::read(from, aws::KMS),
+        GoogleKmsSettings::read(from),
+    );
     let mut providers = KeyProviders {
         pkcs11: pkcs11?,
         aws_kms: aws_kms?,

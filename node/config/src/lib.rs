@@ -16,6 +16,7 @@
 //! | [`cipher_suites`] | the cipher suites of the management API |
 //! | [`external`] | private addresses, and commands of tools |
 //! | [`keys`] | providers of keys, and references to keys in them |
+//! | [`aws`] | region, credentials and endpoint of a service of AWS |
 //! | [`remote`] | addresses and networks of the gateway for remote agents |
 //! | [`console`] | the console's identity provider, alerts, and the variables of OpenTelemetry |
 //! | [`limits`] | default limits of programs |
@@ -38,6 +39,7 @@
 #![forbid(unsafe_code)]
 
 mod api_access;
+mod aws;
 mod certificates;
 mod check;
 mod cipher_suites;
@@ -72,6 +74,7 @@ mod yaml;
 mod tests;
 
 pub use api_access::{Algorithms, ApiLimits, JwksUrl, Jwt, JwtKeys, Names, RateMax};
+pub use aws::AwsSettings;
 pub use certificates::{NamedCertificate, expired_certificates, named_certificates};
 pub use check::{Api, Config, Export, ExportTo, Mesh, Node, Tls};
 pub use cipher_suites::CipherSuites;
@@ -88,10 +91,10 @@ pub use remote::RemoteListen;
 pub use resolve::{Origin, Setting, Summary};
 pub use secret::Secret;
 pub use sections::{
-    Agents, AgentsMax, Alerts, AwsKmsSettings, Cluster, Compile, Console, Egress, Encryption,
-    ExportForm, GoogleKmsSettings, Isolation, KeyProvider, Log, LogFormat, LogLevel,
-    LongReactionPriority, MessageAudit, Messages, Metrics, Mode, Oidc, Pkcs11Settings,
-    ProtectionLevel, Remote, SecretSettings, Security, Store, Trace, Workers,
+    Agents, AgentsMax, Alerts, Cluster, Compile, Console, Egress, Encryption, ExportForm,
+    GoogleKmsSettings, Isolation, KeyProvider, Log, LogFormat, LogLevel, LongReactionPriority,
+    MessageAudit, Messages, Metrics, Mode, Oidc, Pkcs11Settings, ProtectionLevel, Remote,
+    SecretSettings, Security, Store, Trace, Workers,
 };
 pub use users::{Origins, Users};
 

@@ -129,7 +129,7 @@ pub(super) fn keys() -> impl Iterator<Item = &'static str> {
         SecretSettings::KEYS,
         FormerToken::KEYS,
         Pkcs11Settings::KEYS,
-        AwsKmsSettings::KEYS,
+        &crate::aws::KMS,
         GoogleKmsSettings::KEYS,
         Egress::KEYS,
         Workers::KEYS,

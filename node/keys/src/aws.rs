@@ -2,30 +2,21 @@
 
 use std::{
     collections::HashMap,
-    path::PathBuf,
     sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
-use caxton_egress::Client;
-use caxton_environment::{Environment, outbound::read_secret};
+use caxton_aws::{AwsError, Service};
 use caxton_pki::{KeyAlgorithm, PublicKey};
-use http::{Method, StatusCode};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 use zeroize::Zeroizing;
 
 use crate::{
     backend::{Backend, Call, Cause, Failure},
-    https::{
-        base64, bytes, destination, exchange, id_of, public_key, repeated, representative, text,
-    },
+    https::{base64, bytes, id_of, public_key, repeated, representative, text},
     secrets::ID_TEXT,
 };
-
-mod signature;
-
-use signature::{Credentials, Scope};
 
 /// The longest message that `Sign` takes. A longer one is sent as its digest.
 const MESSAGE_BYTES_MAX: usize = 4_096;
@@ -36,10 +27,7 @@ const PROPAGATION_MAX: Duration = Duration::from_secs(300);
 const PROPAGATION_PAUSE: Duration = Duration::from_millis(250);
 
 pub(crate) struct AwsKms {
-    client: Client,
-    region: String,
-    endpoint: String,
-    credentials_file: PathBuf,
+    service: Service,
     /// The ARN of each name that was identified: an alias can be given to another key.
     arns: Mutex<HashMap<String, String>>,
     /// The ARNs of the keys that this process has created, and when.
@@ -47,52 +35,17 @@ pub(crate) struct AwsKms {
 }
 
 impl AwsKms {
-    pub(crate) fn new(
-        client: Client,
-        region: &str,
-        endpoint: Option<&str>,
-        credentials_file: PathBuf,
-    ) -> Self {
-        let domain = if region.starts_with("cn-") {
-            "amazonaws.com.cn"
-        } else {
-            "amazonaws.com"
-        };
+    pub(crate) fn new(service: Service) -> Self {
         Self {
-            client,
-            region: region.to_owned(),
-            endpoint: endpoint
-                .map_or_else(|| format!("https://kms.{region}.{domain}/"), str::to_owned),
-            credentials_file,
+            service,
             arns: Mutex::default(),
             created: Mutex::default(),
         }
     }
 
     async fn send(&self, action: &str, request: &Value) -> Result<Value, Failure> {
-        let credentials =
-            read_secret(&self.credentials_file).and_then(|text| Credentials::parse(text.expose()));
-        let credentials = credentials.map_err(|why| {
-            Cause::Refused.because(format!("`keys.aws_kms.credentials_file`: {why}"))
-        })?;
-        let (to, body) = (
-            destination(&self.endpoint)?,
-            request.to_string().into_bytes(),
-        );
-        let mut headers = vec![
-            ("content-type", "application/x-amz-json-1.1".to_owned()),
-            ("x-amz-target", format!("TrentService.{action}")),
-        ];
-        let scope = Scope {
-            region: &self.region,
-            service: "kms",
-            at: Environment::new().now(),
-        };
-        credentials.sign_post(&scope, to.url(), &mut headers, &body);
-        match exchange(&self.client, Method::POST, &to, &headers, body).await? {
-            (StatusCode::OK, answer) => Ok(answer),
-            (status, answer) => Err(failure(action, status, &answer)),
-        }
+        let answer = self.service.call("TrentService", action, request).await;
+        answer.map_err(|error| cause(action, &error).because(error.to_string()))
     }
 
     /// Waits for a new key until the caller's deadline.
@@ -145,38 +98,15 @@ impl AwsKms {
     }
 }
 
-fn failure(action: &str, status: StatusCode, answer: &Value) -> Failure {
-    let kind = text(answer, "/__type").unwrap_or_default();
-    let kind = kind.rsplit('#').next().unwrap_or_default();
-    let cause = match kind {
-        "InvalidCiphertextException" | "IncorrectKeyException" => Cause::Damaged,
-        "UnsupportedOperationException" | "ValidationException" if action == "CreateKey" => {
+fn cause(action: &str, error: &AwsError) -> Cause {
+    match error.code() {
+        Some("InvalidCiphertextException" | "IncorrectKeyException") => Cause::Damaged,
+        Some("UnsupportedOperationException" | "ValidationException") if action == "CreateKey" => {
             Cause::Unsupported
         }
-        "ThrottlingException" => Cause::Unavailable,
-        _ if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS => {
-            Cause::Unavailable
-        }
+        _ if matches!(error, AwsError::Unavailable(_)) => Cause::Unavailable,
         _ => Cause::Refused,
-    };
-    // SECURITY: this message quotes the signed request, with its session token.
-    let message = text(answer, "/message")
-        .or_else(|_| text(answer, "/Message"))
-        .ok();
-    let message = message.map(|message| {
-        message
-            .split("The Canonical String")
-            .next()
-            .unwrap_or_default()
-    });
-    cause.because(
-        format!(
-            "{action} failed with {} {kind}: {}",
-            status.as_u16(),
-            message.unwrap_or_default()
-        )
-        .trim_end_matches([':', ' ', '\n']),
-    )
+    }
 }
 
 impl Backend for AwsKms {
@@ -283,44 +213,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_are_classified_and_quote_no_request() {
-        let of = |action, status, kind: &str, message: &str| {
-            failure(
-                action,
-                StatusCode::from_u16(status).unwrap(),
-                &json!({ "__type": kind, "message": message }),
-            )
-        };
-        assert_eq!(
-            of("Sign", 400, "ThrottlingException", "").cause,
-            Cause::Unavailable
-        );
-        assert_eq!(
-            of("Sign", 500, "KMSInternalException", "").cause,
-            Cause::Unavailable
-        );
-        assert_eq!(
-            of("Sign", 400, "DisabledException", "").cause,
-            Cause::Refused
-        );
-        assert_eq!(
-            of("Sign", 400, "ValidationException", "").cause,
-            Cause::Refused
-        );
-        assert_eq!(
-            of("CreateKey", 400, "a.b#ValidationException", "").cause,
-            Cause::Unsupported
-        );
-        assert_eq!(
-            of("Decrypt", 400, "IncorrectKeyException", "").cause,
-            Cause::Damaged
-        );
-        let message =
-            "No match.\n\nThe Canonical String for this request: x-amz-security-token:SECRET";
-        let reason = of("Sign", 400, "InvalidSignatureException", message).reason;
-        assert_eq!(
-            reason,
-            "Sign failed with 400 InvalidSignatureException: No match."
-        );
+    fn refusals_are_classified_by_their_code() {
+        for (action, code, expected) in [
+            ("Sign", "DisabledException", Cause::Refused),
+            ("Sign", "ValidationException", Cause::Refused),
+            ("CreateKey", "ValidationException", Cause::Unsupported),
+            ("Decrypt", "IncorrectKeyException", Cause::Damaged),
+        ] {
+            let (code, reason) = (code.to_owned(), String::new());
+            assert_eq!(cause(action, &AwsError::Refused { code, reason }), expected);
+        }
     }
 }

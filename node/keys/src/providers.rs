@@ -203,14 +203,11 @@ impl Providers {
                 Arc::new(Pkcs11::open(module, &keys.pkcs11.token, pin_file)?),
             ));
         }
-        if let Some(file) = &keys.aws_kms.credentials_file {
-            let aws = AwsKms::new(
-                client()?,
-                &keys.aws_kms.region,
-                keys.aws_kms.endpoint.as_deref(),
-                file.clone(),
-            );
-            all.push((KeyProvider::AwsKms, Arc::new(aws)));
+        if keys.aws_kms.credentials_file.is_some() {
+            let service = caxton_aws::Service::open(config, "kms", &keys.aws_kms);
+            let service =
+                service.map_err(|error| OpenProvidersError::Network(error.to_string()))?;
+            all.push((KeyProvider::AwsKms, Arc::new(AwsKms::new(service))));
         }
         if let Some(file) = &keys.google_kms.credentials_file {
             let google = GoogleKms::new(client()?, keys.google_kms.clone(), file.clone());

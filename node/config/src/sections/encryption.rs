@@ -78,18 +78,6 @@ section! {
     }
 }
 
-section! {
-    /// AWS KMS.
-    pub struct AwsKmsSettings in "keys.aws_kms." {
-        /// The region of the keys.
-        region: String = "", keys::region;
-        /// The file with the credentials.
-        credentials_file: Option<PathBuf> = "", path;
-        /// Instead of the region's public endpoint.
-        endpoint: Option<String> = "", keys::endpoint;
-    }
-}
-
 words! {
     /// Where Google Cloud KMS creates keys.
     enum ProtectionLevel {

@@ -1,4 +1,4 @@
-//! The credentials of AWS, and Signature Version 4 for a POST without a query.
+//! The credentials of AWS, and Signature Version 4.
 
 use std::time::SystemTime;
 
@@ -7,6 +7,7 @@ use aws_lc_rs::{
     hmac,
 };
 use caxton_capabilities::hex::hex;
+use http::Method;
 use jiff::Timestamp;
 use serde_json::Value;
 use url::{Position, Url};
@@ -54,10 +55,12 @@ impl Credentials {
         })
     }
 
-    /// Adds the headers that authenticate a request. Names are in lower case.
-    pub(super) fn sign_post(
+    /// Adds the headers that authenticate a request. Names are in lower case. The URL MUST be canonical: its query is sorted, and
+    /// all but unreserved characters are encoded.
+    pub(super) fn sign(
         &self,
         scope: &Scope<'_>,
+        method: &Method,
         url: &Url,
         headers: &mut Vec<(&'static str, String)>,
         body: &[u8],
@@ -69,6 +72,10 @@ impl Credentials {
             at.strftime("%Y%m%dT%H%M%SZ").to_string(),
         );
         headers.push(("x-amz-date", time.clone()));
+        let content = hash(body);
+        if scope.service == "s3" {
+            headers.push(("x-amz-content-sha256", content.clone()));
+        }
         headers.extend(
             self.session
                 .clone()
@@ -84,7 +91,8 @@ impl Credentials {
         let names = Vec::from_iter(signed.iter().map(|(name, _)| *name)).join(";");
         let lines =
             Vec::from_iter(signed.iter().map(|(name, value)| format!("{name}:{value}"))).join("\n");
-        let request = format!("POST\n{}\n\n{lines}\n\n{names}\n{}", url.path(), hash(body));
+        let (path, query) = (url.path(), url.query().unwrap_or_default());
+        let request = format!("{method}\n{path}\n{query}\n{lines}\n\n{names}\n{content}");
         let parts = [&day, scope.region, scope.service, "aws4_request"];
         let scope = parts.join("/");
         let statement = format!(

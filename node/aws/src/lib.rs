@@ -1,0 +1,20 @@
+//! Signed requests to services of AWS, through the node's own HTTP client.
+//!
+//! | file | responsibility |
+//! |---|---|
+//! | `signature` | credentials, and Signature Version 4 |
+//! | `service` | one request to a service, and its error |
+//!
+//! Decision: the SDK of AWS would add a second HTTP client and dozens of crates for a few operations. The price: credentials come
+//! only from a file.
+#![forbid(unsafe_code)]
+#![expect(
+    missing_docs,
+    clippy::missing_errors_doc,
+    reason = "a name that needs no comment has none, and errors are documented where they are defined"
+)]
+
+mod service;
+mod signature;
+
+pub use service::{AwsError, Service, within};

@@ -1,0 +1,45 @@
+//! The settings that every service of AWS has.
+
+use std::path::PathBuf;
+
+use super::{keys, resolve::Resolver, values::path};
+
+/// The keys of a section: region, credentials and endpoint.
+pub(super) type AwsKeys = [&'static str; 3];
+
+pub(super) const KMS: AwsKeys = [
+    "keys.aws_kms.region",
+    "keys.aws_kms.credentials_file",
+    "keys.aws_kms.endpoint",
+];
+
+/// How to reach one service of AWS.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AwsSettings {
+    /// Empty if the service is not used.
+    pub region: String,
+    /// The file with the credentials.
+    pub credentials_file: Option<PathBuf>,
+    /// The name of that setting, for errors.
+    pub credentials_key: &'static str,
+    /// Instead of the region's public endpoint.
+    pub endpoint: Option<String>,
+}
+
+impl AwsSettings {
+    /// `None` when a value is invalid; the problems are in the resolver.
+    pub(super) fn read(
+        from: &mut Resolver<'_>,
+        [region, credentials_key, endpoint]: AwsKeys,
+    ) -> Option<Self> {
+        let region = from.read(region, "", keys::region);
+        let credentials_file = from.read(credentials_key, "", path);
+        let endpoint = from.read(endpoint, "", keys::endpoint);
+        Some(Self {
+            region: region?,
+            credentials_file: credentials_file?,
+            credentials_key,
+            endpoint: endpoint?,
+        })
+    }
+}
