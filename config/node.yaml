@@ -562,6 +562,20 @@ secrets:
   # The folder for `caxton secret set --from-directory`, with files `TENANT/NAME` or `TENANT.NAME`.
   #directory:
 
+  # How often each node asks AWS Secrets Manager for new versions of secrets, 1s to 1d.
+  #aws_refresh: 1m
+
+  # AWS Secrets Manager, for `caxton secret set --from-aws`.
+  aws:
+    # The region of the secrets, such as `eu-central-1`.
+    #region:
+
+    # File with the credentials, as for `keys.aws_kms`.
+    #credentials_file:
+
+    # Instead of the region's public endpoint: an https URL.
+    #endpoint:
+
   pkcs11:
     # The earlier name of `keys.pkcs11.module`.
     #module:

@@ -1,5 +1,6 @@
 //! Tests of whole nodes, and of the repository. They are one program, so that tests that wait run beside others.
 
+mod aws;
 mod bench;
 mod cluster;
 mod failed_counter;

@@ -65,6 +65,12 @@ pub struct SetSecret {
     /// Store no value: each node reads it from the file TENANT/NAME or TENANT.NAME in its `secrets.directory`
     #[arg(long, group = "source")]
     pub from_directory: bool,
+    /// Store no value: each node reads it from this secret in AWS Secrets Manager, which has the tag caxton-tenant=TENANT
+    #[arg(long, value_name = "NAME_OR_ARN", group = "source")]
+    pub from_aws: Option<String>,
+    /// If that secret is a JSON object: its field with the value
+    #[arg(long, value_name = "FIELD", requires = "from_aws")]
+    pub aws_field: Option<String>,
     /// A server that it may be sent to, such as api.example.com, '*.example.com' or http://10.1.2.3:8080; repeatable
     #[arg(long = "host", value_name = "HOST", value_delimiter = ',')]
     pub hosts: Vec<String>,

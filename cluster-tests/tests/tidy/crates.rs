@@ -151,6 +151,7 @@ pub(crate) const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "caxton-actors",
             "caxton-audit",
             "caxton-audit-service",
+            "caxton-aws",
             "caxton-capabilities",
             "caxton-cluster",
             "caxton-config",

@@ -38,7 +38,7 @@ pub use policies::PolicyRow;
 pub use revocations::deployment;
 pub use rows::RowError;
 pub(crate) use rows::{Class, Edited};
-pub use secrets::{ALL_AGENTS, Binding, Classification, PreviousValue, SecretRow};
+pub use secrets::{ALL_AGENTS, AwsSource, Binding, Classification, PreviousValue, SecretRow};
 pub use table::Table;
 pub use tenants::TenantRow;
 

@@ -13,6 +13,12 @@ pub(super) const KMS: AwsKeys = [
     "keys.aws_kms.endpoint",
 ];
 
+pub(super) const SECRETS_MANAGER: AwsKeys = [
+    "secrets.aws.region",
+    "secrets.aws.credentials_file",
+    "secrets.aws.endpoint",
+];
+
 /// How to reach one service of AWS.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AwsSettings {
@@ -41,5 +47,29 @@ impl AwsSettings {
             credentials_key,
             endpoint: endpoint?,
         })
+    }
+
+    /// The same for a service that is used if any of its settings is given.
+    pub(super) fn read_optional(from: &mut Resolver<'_>, keys: AwsKeys) -> Option<Option<Self>> {
+        let read = Self::read(from, keys)?;
+        let given = [
+            !read.region.is_empty(),
+            read.credentials_file.is_some(),
+            read.endpoint.is_some(),
+        ];
+        match given {
+            [false, false, false] => return Some(None),
+            [true, true, _] => {}
+            [has_region, ..] => {
+                let [region, credentials, _] = keys;
+                let missing = if has_region { credentials } else { region };
+                from.contradiction(
+                    &keys,
+                    format!("`{missing}` is missing"),
+                    "set the region and the file with the credentials together",
+                );
+            }
+        }
+        Some(Some(read))
     }
 }

@@ -11,6 +11,7 @@ use caxton_capabilities::Name;
 
 use super::{
     api_access::{ApiLimits, Jwt, jwt_of, limits_of},
+    aws::{self, AwsSettings},
     console::{self, OtelVariables},
     contradictions::{check_compile, check_encryption, check_messages, check_security},
     documented,
@@ -78,6 +79,8 @@ pub struct Config {
     pub encryption: Encryption,
     /// The keys and files of tenants' secrets.
     pub secrets: SecretSettings,
+    /// AWS Secrets Manager, if secrets can be read from it.
+    pub secrets_manager: Option<AwsSettings>,
     /// Who keeps keys outside the node.
     pub keys: KeyProviders,
     /// Connections of agents to servers outside the cluster.
@@ -236,6 +239,7 @@ pub(super) fn check(from: &mut Resolver<'_>) -> Option<Config> {
     let store = Store::read(from);
     let encryption = Encryption::read(from);
     let mut secrets = SecretSettings::read(from);
+    let secrets_manager = AwsSettings::read_optional(from, aws::SECRETS_MANAGER);
     let keys = keys::read(
         from,
         secrets.as_mut(),
@@ -301,6 +305,7 @@ pub(super) fn check(from: &mut Resolver<'_>) -> Option<Config> {
         security: security?,
         encryption: encryption?,
         secrets: secrets?,
+        secrets_manager: secrets_manager?,
         keys: keys?,
         egress: egress?,
         tool_commands: tool_commands?,

@@ -127,6 +127,7 @@ pub(super) fn keys() -> impl Iterator<Item = &'static str> {
         Store::KEYS,
         Encryption::KEYS,
         SecretSettings::KEYS,
+        &crate::aws::SECRETS_MANAGER,
         FormerToken::KEYS,
         Pkcs11Settings::KEYS,
         &crate::aws::KMS,

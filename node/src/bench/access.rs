@@ -115,6 +115,7 @@ impl<'a> Editor<'a> {
             agents: ["assistant".to_owned()].into(),
             salt: "0".repeat(32),
             sealed: None,
+            aws: None,
             previous: None,
             set: ChangeRecord {
                 by: "operator:admin".to_owned(),

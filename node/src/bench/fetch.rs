@@ -120,6 +120,7 @@ async fn set_secret(rig: &Rig, name: &Address, server: SocketAddr) -> Result<(),
         agents: ["fetcher".to_owned()].into(),
         salt: "bench".to_owned(),
         sealed: None,
+        aws: None,
         previous: None,
         set: ChangeRecord {
             by: "bench".to_owned(),

@@ -81,6 +81,8 @@ async fn set(app: &App, args: SetSecret) -> Result<Exit, CliError> {
         value: None,
         value_base64: value(app, &args.source)?,
         from_directory: args.from_directory,
+        from_aws: args.from_aws,
+        aws_field: args.aws_field,
         classification: args.classification.map(|level| level.to_ascii_lowercase()),
         hosts: given(args.hosts),
         headers: given(args.headers),

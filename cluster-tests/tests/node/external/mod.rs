@@ -1,6 +1,7 @@
 //! Real programs that call HTTP servers, models and tools with secrets, and webhooks. All servers run in the test, on loopback.
 
 mod approvals;
+mod aws_secrets;
 mod canaries;
 mod cancellation;
 mod commands;

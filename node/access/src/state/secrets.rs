@@ -56,6 +56,16 @@ pub struct PreviousValue {
     pub until_ms: u64,
 }
 
+/// Where a value is in AWS Secrets Manager.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AwsSource {
+    /// The name or the ARN of the secret there.
+    pub id: String,
+    /// If that is a JSON object: its field with the value.
+    pub field: Option<String>,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SecretRow {
@@ -67,8 +77,10 @@ pub struct SecretRow {
     pub agents: BTreeSet<String>,
     /// Random; the key of its placeholders.
     pub salt: String,
-    /// `None`: each node reads the value from its `secrets.directory`.
+    /// `None`: each node reads the value from `aws`, or else from its `secrets.directory`.
     pub sealed: Option<Sealed>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub aws: Option<AwsSource>,
     pub previous: Option<PreviousValue>,
     /// Who set the value, and when.
     pub set: ChangeRecord,

@@ -56,7 +56,7 @@ fn secrets() -> Vec<Operation> {
         put("set_secret", SECRET)
             .doc(
                 "Creates a secret, or replaces its value at once.\n\n\
-                 The value is encrypted before it is stored. `from_directory` also needs the \
+                 The value is encrypted before it is stored. `from_directory` and `from_aws` also need the \
                  action `secret-read`, because the caller binds a value that they have not given.",
             )
             .access(Access::OneOf(&[Register, Configure]))

@@ -26,10 +26,19 @@ pub struct Secret {
     pub name: String,
     /// `public`, `internal`, `confidential` or `restricted`.
     pub classification: String,
-    /// `stored`, or `directory` if each node reads it from a file.
+    /// `stored`; `directory` if each node reads it from a file; `aws` if from AWS Secrets Manager.
     pub source: String,
-    /// `current`; `due` if the value is older than `secrets.rotate_after`; `locked` if this node lacks its key or directory;
-    /// `missing` if its file is missing or empty there.
+    /// Its name or ARN in AWS Secrets Manager.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub aws_id: Option<String>,
+    /// The field with the value, if that secret is a JSON object.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub aws_field: Option<String>,
+    /// Why this node's last request for it has failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub aws_failure: Option<String>,
+    /// `current`; `due` if the value is older than `secrets.rotate_after`; `locked` if this node lacks its key or the settings of
+    /// its source; `missing` if that source gives no value; `stale` if the last value from AWS is used during an outage.
     pub state: String,
     /// Counts its values, from 1.
     pub version: u64,
@@ -65,7 +74,7 @@ pub struct Secret {
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct NewSecret {
-    /// The value as text. Give this, `value_base64` or `from_directory`.
+    /// The value as text. Give this, `value_base64`, `from_directory` or `from_aws`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value: Option<SecretText>,
     /// The value in base 64.
@@ -74,6 +83,13 @@ pub struct NewSecret {
     /// Each node reads the value from its `secrets.directory`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub from_directory: bool,
+    /// Each node reads the value from the secret with this name or ARN in AWS Secrets Manager. That secret needs the tag
+    /// `caxton-tenant` with the name of the tenant.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from_aws: Option<String>,
+    /// If that secret is a JSON object: its field with the value.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub aws_field: Option<String>,
     /// At first `confidential`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub classification: Option<String>,

@@ -14,6 +14,10 @@ pub struct SecretCounts {
     pub without_directory: usize,
     /// To be read from the node's directory, which has no file for them.
     pub without_file: usize,
+    /// To be read from AWS Secrets Manager, although the node has no settings for it.
+    pub without_aws: usize,
+    /// For which the last request to AWS has failed.
+    pub failing_in_aws: usize,
     /// Sealed with a key that the node has, but does not seal with.
     pub of_previous_key: usize,
     /// With a value that is older than `secrets.rotate_after`.
@@ -49,6 +53,24 @@ pub(super) fn check(counts: SecretCounts) -> Check {
             name,
             text,
             "write the file `TENANT/NAME` or `TENANT.NAME` of each secret that `caxton secret list` shows as `missing`",
+        );
+    }
+    if counts.without_aws > 0 {
+        let text = format!(
+            "the node has no AWS Secrets Manager for {}, and does not run the agents that need them",
+            secrets(counts.without_aws)
+        );
+        return Check::warn(name, text, "set `secrets.aws`");
+    }
+    if counts.failing_in_aws > 0 {
+        let text = format!(
+            "the node cannot read {} from AWS Secrets Manager",
+            secrets(counts.failing_in_aws)
+        );
+        return Check::warn(
+            name,
+            text,
+            "`caxton secret list` on this node shows them as `stale` or `missing`, and `caxton secret show` has the reason",
         );
     }
     if counts.of_previous_key > 0 {

@@ -40,6 +40,8 @@ section! {
         rotate_after: Duration = "90d", duration(secs(1), hours(24 * 365));
         /// The files of secrets that the cluster does not store.
         directory: Option<PathBuf> = "", path;
+        /// How often secrets in AWS Secrets Manager are checked for a new version.
+        aws_refresh: Duration = "1m", duration(secs(1), hours(24));
     }
 }
 

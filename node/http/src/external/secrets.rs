@@ -9,7 +9,7 @@ use axum::{
     http::{HeaderName, StatusCode},
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use caxton_access::state::{Access, Binding, Classification, PreviousValue, SecretRow};
+use caxton_access::state::{Access, AwsSource, Binding, Classification, PreviousValue, SecretRow};
 use caxton_actors::ports::unix_ms;
 use caxton_api::{
     codes,
@@ -45,19 +45,27 @@ pub(super) fn shape(node: &App, access: &Access, name: &Address, row: &SecretRow
         .previous
         .as_ref()
         .filter(|previous| previous.until_ms > now_ms);
+    let aws_failure = node.external.aws_failure(name, row);
     Secret {
         name: name.to_string(),
         classification: row.classification.to_string(),
         source: if row.sealed.is_some() {
             "stored"
+        } else if row.aws.is_some() {
+            "aws"
         } else {
             "directory"
         }
         .to_owned(),
+        aws_id: row.aws.as_ref().map(|aws| aws.id.clone()),
+        aws_field: row.aws.as_ref().and_then(|aws| aws.field.clone()),
+        aws_failure: aws_failure.as_ref().map(|(failure, _)| failure.to_string()),
         state: if node.external.is_locked(row) {
             "locked"
         } else if node.external.is_missing(name, row) {
             "missing"
+        } else if aws_failure.is_some() {
+            "stale"
         } else if node.external.is_value_due(row) {
             "due"
         } else {
@@ -189,6 +197,28 @@ fn header(text: &str) -> Answer<String> {
         .ok_or_else(|| Failure::invalid(format!("`{}` is not the name of a header", shown(text))))
 }
 
+fn aws_source(id: Option<String>, field: Option<String>) -> Answer<Option<AwsSource>> {
+    let Some(id) = id else {
+        return field.map_or(Ok(None), |_| {
+            Err(Failure::invalid("`aws_field` needs `from_aws`"))
+        });
+    };
+    let is_part = |byte: u8| byte.is_ascii_alphanumeric() || b"/_+=.@-:!".contains(&byte);
+    if !(1..=2_048).contains(&id.len()) || !id.bytes().all(is_part) {
+        return Err(Failure::invalid(
+            "`from_aws` is not the name or the ARN of a secret",
+        ));
+    }
+    let is_field =
+        |field: &String| (1..=256).contains(&field.len()) && !field.contains(char::is_control);
+    if !field.iter().all(is_field) {
+        return Err(Failure::invalid(
+            "`aws_field` must have 1 to 256 bytes, and no control characters",
+        ));
+    }
+    Ok(Some(AwsSource { id, field }))
+}
+
 fn unsealable(node: &App, error: &ValueError) -> Failure {
     Failure::new(
         codes::CONFLICT,
@@ -204,14 +234,20 @@ pub(crate) async fn set_secret(call: &Call) -> Answer<Plan<'_>> {
     let (context, caller) = (&call.context, &call.caller);
     let (address, new): (_, NewSecret) = (call.address("secret")?, call.body()?);
     let (value, access) = (value(new.value, new.value_base64)?, context.access());
-    if value.is_some() == new.from_directory {
+    let aws = aws_source(new.from_aws, new.aws_field)?;
+    if [value.is_some(), new.from_directory, aws.is_some()]
+        .map(u8::from)
+        .iter()
+        .sum::<u8>()
+        != 1
+    {
         return Err(Failure::invalid(
-            "give one of `value`, `value_base64` and `from_directory`",
+            "give one of `value`, `value_base64`, `from_directory` and `from_aws`",
         ));
     }
     let before = access.secrets.get(&address);
     let (node, event) = permit_write(call, (KIND, &address), before.is_some()).await?;
-    if new.from_directory {
+    if value.is_none() {
         context
             .permit(caller, PolicyAction::SecretRead, resource(KIND, &address))
             .await?;
@@ -243,6 +279,7 @@ pub(crate) async fn set_secret(call: &Call) -> Answer<Plan<'_>> {
             |row| row.salt.clone(),
         ),
         sealed: None,
+        aws,
         previous: None,
         changed_ms: set.at_ms,
         set,
@@ -269,7 +306,10 @@ pub(crate) async fn set_secret(call: &Call) -> Answer<Plan<'_>> {
                     ),
                 )
             };
-            node.external.values(&address, &row).await.map_err(unread)?;
+            node.external
+                .check_source(&address, &row)
+                .await
+                .map_err(unread)?;
         }
     }
     let hosts: Vec<String> = row.binding.hosts.iter().map(ToString::to_string).collect();
@@ -300,11 +340,12 @@ pub(crate) async fn rotate_secret(call: &Call) -> Answer<Plan<'_>> {
     }
     let before = found(&call.context.access().secrets, KIND, &name)?.clone();
     let Some(sealed) = before.sealed.clone() else {
-        return Err(Failure::new(
-            codes::CONFLICT,
-            format!("secret `{name}` is read from a directory"),
-        )
-        .remedy("replace its file on each node"));
+        let (source, remedy) = match before.aws {
+            Some(_) => ("AWS Secrets Manager", "rotate it there"),
+            None => ("a directory", "replace its file on each node"),
+        };
+        let detail = format!("secret `{name}` is read from {source}");
+        return Err(Failure::new(codes::CONFLICT, detail).remedy(remedy));
     };
     value
         .iter()

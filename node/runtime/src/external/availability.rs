@@ -11,7 +11,7 @@ use caxton_actors::ports::{AgentRecord, Desired, Version};
 use caxton_capabilities::{Action, Address, Grant, Name, Pattern};
 use caxton_cluster::checks::SecretCounts;
 
-use super::service::External;
+use super::{service::External, values::ValueError};
 
 impl External {
     pub(super) fn failed_secrets(&self) -> MutexGuard<'_, HashMap<Address, Address>> {
@@ -102,9 +102,17 @@ impl External {
                 >= self.rotate_after
     }
 
-    /// Whether this node's directory lacks the file of a secret.
+    /// Whether this node has no value from its directory or from AWS.
     pub fn is_missing(&self, name: &Address, row: &SecretRow) -> bool {
-        row.sealed.is_none() && !self.values.has_file(name)
+        match row.aws {
+            Some(_) => matches!(self.aws_failure(name, row), Some((_, false))),
+            None => row.sealed.is_none() && !self.values.has_file(name),
+        }
+    }
+
+    /// Why this node's last request to AWS for a secret failed, and whether it still uses an earlier value.
+    pub fn aws_failure(&self, name: &Address, row: &SecretRow) -> Option<(ValueError, bool)> {
+        self.values.aws.as_ref()?.failure(name, row.aws.as_ref()?)
     }
 
     /// The secrets of the cluster as this node can use them; `None` if there are none.
@@ -118,6 +126,11 @@ impl External {
         let mut usable = HashMap::new();
         for (name, row) in access.secrets.iter() {
             counts.due += usize::from(self.is_value_due(row));
+            if row.aws.is_some() {
+                counts.without_aws += usize::from(self.values.aws.is_none());
+                counts.failing_in_aws += usize::from(self.aws_failure(name, row).is_some());
+                continue;
+            }
             let is_usable = usable
                 .entry(row.sealed.as_ref().map(|sealed| &sealed.kek))
                 .or_insert_with(|| self.values.check(row).is_ok());

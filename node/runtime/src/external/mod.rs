@@ -23,6 +23,7 @@
 mod approvals;
 mod authorize;
 mod availability;
+mod aws_secrets;
 mod budgets;
 mod call;
 mod http;

@@ -12,6 +12,7 @@ use std::{
 use caxton_access::service::AccessService;
 use caxton_actors::ports::{PartitionId, unix_ms};
 use caxton_audit_service::Audit;
+use caxton_aws::SecretsManager;
 use caxton_capabilities::{Address, Name, TenantId};
 use caxton_config::{Config, MessageAudit, ToolCommand};
 use caxton_egress::{
@@ -27,7 +28,7 @@ use tokio::{
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use super::{record::Measures, sessions::Sessions, values::Values};
+use super::{aws_secrets::AwsSecrets, record::Measures, sessions::Sessions, values::Values};
 
 /// Open files that the process asks for at most: programs that it starts may walk through all numbers.
 const FILES_MAX: u64 = 1 << 20;
@@ -47,6 +48,7 @@ pub enum OpenExternalError {
 #[derive(Debug)]
 pub struct ExternalParts {
     keys: SecretKeys,
+    secrets_manager: Option<SecretsManager>,
     network: NetworkSettings,
 }
 
@@ -62,7 +64,7 @@ impl ExternalParts {
     ) -> Result<Self, OpenExternalError> {
         let egress = &config.egress;
         refuse_exposure(config, data)?;
-        if config.secrets.directory.is_some() {
+        if config.secrets.directory.is_some() || config.secrets_manager.is_some() {
             forbid_core_dumps();
         }
         // The store and the API must not run out of files because servers are slow.
@@ -79,7 +81,14 @@ impl ExternalParts {
             tenant_connections_max: (2 * egress.tenant_calls_max).min(connections_max.div_ceil(2)),
             ..network_settings(config).map_err(OpenExternalError::Network)?
         };
+        let secrets_manager = config
+            .secrets_manager
+            .as_ref()
+            .map(|settings| SecretsManager::open(config, settings));
         Ok(Self {
+            secrets_manager: secrets_manager
+                .transpose()
+                .map_err(|error| OpenExternalError::Network(error.to_string()))?,
             keys: SecretKeys::open(config, providers, data)?,
             network,
         })
@@ -98,6 +107,10 @@ fn key_files(config: &Config) -> Vec<PathBuf> {
         &config.egress.proxy_credentials_file,
         &config.oidc.client_secret_file,
         &config.alerts.webhook_secret_file,
+        &config
+            .secrets_manager
+            .as_ref()
+            .and_then(|aws| aws.credentials_file.clone()),
         &config.node.certificate.as_ref().map(|tls| tls.key.clone()),
         &config.api.tls.as_ref().map(|tls| tls.key.clone()),
     ];
@@ -232,6 +245,9 @@ impl External {
             values: Values::new(
                 parts.keys,
                 config.secrets.directory.clone(),
+                parts
+                    .secrets_manager
+                    .map(|service| AwsSecrets::new(service, config.secrets.aws_refresh)),
                 key_files(config),
             ),
             failed_secrets: Mutex::default(),

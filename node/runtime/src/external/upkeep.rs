@@ -1,4 +1,4 @@
-//! Work in the background: new data keys for secrets, commits of what was used, and the end of unused sessions.
+//! Work in the background: new data keys and new versions of secrets, commits of what was used, and the end of unused sessions.
 
 use std::{sync::Arc, time::Duration};
 
@@ -22,7 +22,22 @@ const RESEALED_MAX: usize = 256;
 impl External {
     /// Runs until it is dropped.
     pub async fn run(&self) {
-        tokio::join!(self.usage.run(), self.keep_up(), self.identify_keys());
+        tokio::join!(
+            self.usage.run(),
+            self.keep_up(),
+            self.identify_keys(),
+            self.follow_aws()
+        );
+    }
+
+    async fn follow_aws(&self) {
+        while let Some(aws) = &self.values.aws {
+            let access = Arc::clone(&self.access.in_force().access);
+            aws.read_all(&access).await;
+            drop(access);
+            aws.retain(&self.access.in_force().access);
+            sleep(aws.refresh).await;
+        }
     }
 
     /// Returns once the providers of the key-encryption keys have answered.

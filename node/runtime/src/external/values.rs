@@ -1,4 +1,4 @@
-//! The values of secrets on this node: unsealed, or read from a directory, and cached while their rows stay the same.
+//! The values of secrets on this node: unsealed, or read from a directory or from AWS, and cached while their rows stay the same.
 
 use std::{
     collections::HashMap,
@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use caxton_access::state::{Access, Classification, SecretRow};
+use caxton_access::state::{Access, AwsSource, Classification, SecretRow};
 use caxton_capabilities::Address;
 use caxton_egress::{Masker, SecretValue};
 use caxton_files::{durable, text::secret_value};
@@ -18,7 +18,7 @@ use caxton_keys::secrets::{SealError, Sealed, SecretKeys};
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
-use super::service::External;
+use super::{aws_secrets::AwsSecrets, service::External};
 
 /// Bytes of a value: a private key with its certificates fits.
 pub const VALUE_BYTES_MAX: usize = 16 << 10;
@@ -36,6 +36,12 @@ pub enum ValueError {
     NoFile(String, String),
     #[error("its file cannot be used: {0}")]
     File(String),
+    #[error("`secrets.aws` is not set")]
+    NoAws,
+    #[error("AWS Secrets Manager: {0}")]
+    Aws(String),
+    #[error("AWS Secrets Manager is unavailable: {0}")]
+    AwsUnavailable(String),
 }
 
 impl ValueError {
@@ -44,6 +50,8 @@ impl ValueError {
         matches!(
             self,
             Self::NoDirectory
+                | Self::NoAws
+                | Self::AwsUnavailable(_)
                 | Self::Seal(
                     SealError::NoKey | SealError::UnknownKey(_) | SealError::Unavailable(_)
                 )
@@ -54,10 +62,11 @@ impl ValueError {
 struct Cached {
     /// The classification and the sealed values that it was made from.
     source: (Classification, Option<Sealed>, Option<Sealed>),
+    aws: Option<AwsSource>,
     read_at: Instant,
     current: Arc<SecretValue>,
     previous: Option<Arc<SecretValue>>,
-    /// What the file contained before. It is masked, but not valid: a file has no grace period.
+    /// The value that a file or AWS had before. It is masked, but not valid: these have no grace period.
     replaced: Option<Arc<SecretValue>>,
 }
 
@@ -65,14 +74,16 @@ impl Cached {
     fn is_of(&self, row: &SecretRow) -> bool {
         let (classification, sealed, previous) = &self.source;
         let previous_now = row.previous.as_ref().map(|previous| &previous.sealed);
-        (*classification, sealed, previous.as_ref())
-            == (row.classification, &row.sealed, previous_now)
+        self.aws == row.aws
+            && (*classification, sealed, previous.as_ref())
+                == (row.classification, &row.sealed, previous_now)
     }
 }
 
 pub(super) struct Values {
     pub(super) keys: Arc<SecretKeys>,
     directory: Option<PathBuf>,
+    pub(super) aws: Option<AwsSecrets>,
     /// The node's own keys, which systemd writes into the same folder.
     protected: Arc<[PathBuf]>,
     cached: Mutex<HashMap<Address, Cached>>,
@@ -82,11 +93,13 @@ impl Values {
     pub(super) fn new(
         keys: SecretKeys,
         directory: Option<PathBuf>,
+        aws: Option<AwsSecrets>,
         protected: Vec<PathBuf>,
     ) -> Self {
         Self {
             keys: Arc::new(keys),
             directory,
+            aws,
             protected: protected.into(),
             cached: Mutex::default(),
         }
@@ -96,12 +109,17 @@ impl Values {
         self.cached.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub(super) fn aws(&self) -> Result<&AwsSecrets, ValueError> {
+        self.aws.as_ref().ok_or(ValueError::NoAws)
+    }
+
     /// Checks that this node is set up for a secret.
     pub(super) fn check(&self, row: &SecretRow) -> Result<(), ValueError> {
         match &row.sealed {
             Some(sealed) if !self.keys.has(&sealed.kek) => {
                 Err(self.keys.missing(&sealed.kek).into())
             }
+            None if row.aws.is_some() => self.aws().map(drop),
             None if self.directory.is_none() => Err(ValueError::NoDirectory),
             Some(_) | None => Ok(()),
         }
@@ -121,6 +139,9 @@ impl Values {
 
     /// Forgets the values of secrets that were deleted or changed.
     pub(super) fn retain(&self, access: &Access) {
+        if let Some(aws) = &self.aws {
+            aws.retain(access);
+        }
         self.cached().retain(|name, cached| {
             access
                 .secrets
@@ -130,6 +151,10 @@ impl Values {
     }
 
     async fn load(&self, name: &Address, row: &SecretRow) -> Result<Cached, ValueError> {
+        let of_aws = match &row.aws {
+            Some(source) => Some(self.aws()?.value(name, source).await?),
+            None => None,
+        };
         let (keys, directory, name, row) = (
             Arc::clone(&self.keys),
             self.directory.clone(),
@@ -142,9 +167,11 @@ impl Values {
                 row.context(&name),
                 row.classification != Classification::Public,
             );
-            let current = match &row.sealed {
-                Some(sealed) => keys.unseal(&name.to_string(), &context, sealed)?,
-                None => read_file(
+            let current = match (&row.sealed, of_aws) {
+                (Some(sealed), _) => keys.unseal(&name.to_string(), &context, sealed)?,
+                (None, Some(value)) => usable(value, is_masked)
+                    .map_err(|why| ValueError::Aws(format!("the value has {why}")))?,
+                (None, None) => read_file(
                     &directory.ok_or(ValueError::NoDirectory)?,
                     &protected,
                     &name,
@@ -158,6 +185,7 @@ impl Values {
             let previous = optional(previous)?;
             Ok(Cached {
                 source: (row.classification, row.sealed, sealed_before),
+                aws: row.aws,
                 read_at: Instant::now(),
                 current: SecretValue::new(current, is_masked),
                 previous: previous.map(|bytes| SecretValue::new(bytes, is_masked)),
@@ -198,6 +226,22 @@ fn is_same_file(path: &Path, other: &Metadata) -> bool {
         .is_ok_and(|own| (own.dev(), own.ino()) == (other.dev(), other.ino()))
 }
 
+/// The value, or what is wrong with its length.
+fn usable(value: Zeroizing<Vec<u8>>, is_masked: bool) -> Result<Zeroizing<Vec<u8>>, String> {
+    let min = if is_masked {
+        SecretValue::MASKED_BYTES_MIN
+    } else {
+        1
+    };
+    if value.trim_ascii().len() < min {
+        return Err(format!("fewer than {min} bytes"));
+    }
+    if value.len() > VALUE_BYTES_MAX {
+        return Err(format!("more than {VALUE_BYTES_MAX} bytes"));
+    }
+    Ok(value)
+}
+
 fn read_file(
     directory: &Path,
     protected: &[PathBuf],
@@ -223,16 +267,8 @@ fn read_file(
         }
         let bytes = durable::read(&file, VALUE_BYTES_MAX)
             .map_err(|error| ValueError::File(error.source.to_string()))?;
-        let value = secret_value(&bytes);
-        let min = if is_masked {
-            SecretValue::MASKED_BYTES_MIN
-        } else {
-            1
-        };
-        if value.trim_ascii().len() < min {
-            return Err(ValueError::File(format!("it has fewer than {min} bytes")));
-        }
-        return Ok(value);
+        return usable(secret_value(&bytes), is_masked)
+            .map_err(|why| ValueError::File(format!("it has {why}")));
     }
     Err(ValueError::NoFile(
         name.tenant.to_string(),
@@ -282,6 +318,17 @@ impl External {
         let values = of(&loaded);
         cached.insert(name.clone(), loaded);
         Ok(values)
+    }
+
+    /// Checks that this node can read the value of a secret that the cluster does not store.
+    ///
+    /// # Errors
+    /// See [`ValueError`].
+    pub async fn check_source(&self, name: &Address, row: &SecretRow) -> Result<(), ValueError> {
+        if let Some(source) = &row.aws {
+            self.values.aws()?.check(name, source).await?;
+        }
+        self.values.load(name, row).await.map(drop)
     }
 
     /// The value of a secret, and what masks it.
