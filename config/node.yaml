@@ -525,6 +525,34 @@ store:
   # Beyond it new keys are refused. `auto` holds 1,000 a second for the window: 26GiB for a day.
   #idempotency_bytes_max: auto
 
+# Scheduled backups, which the node that leads takes (docs/operating/backup.md). Give all nodes the same settings.
+backup:
+  # A folder outside the data folder, or s3://BUCKET/PREFIX. Unset: no backups are scheduled.
+  #to:
+
+  # The time between two backups, 1s to 30d.
+  #every: 24h
+
+  # Complete backups of this cluster that are kept there, 1 to 10000. Older ones are deleted.
+  #keep: 14
+
+  # File with the passphrase that encrypts them, readable only by its owner. Keep a copy elsewhere.
+  #passphrase_file:
+
+  # Whether they contain the CA, whose keys stay encrypted or in their provider.
+  #with_ca: false
+
+  # S3, or another service with its API. `caxton restore s3://…` uses these settings too.
+  s3:
+    # The region of the bucket, such as `eu-central-1`.
+    #region:
+
+    # File with the credentials, as for `keys.aws_kms`.
+    #credentials_file:
+
+    # Instead of the region's public endpoint: an https URL. The bucket is then named in the path.
+    #endpoint:
+
 encryption:
   # File with the key-encryption key, outside the data folder: 64 hexadecimal digits, as `openssl rand -hex 32` prints
   # them. With it the node encrypts its data folder, existing data too, and does not start without it any more.

@@ -24,6 +24,8 @@ tests:
       - {series: 'caxton_check{job="bad",instance="b",check="disk"}', values: 1x90}
       - {series: 'caxton_disk_free_bytes{job="bad",instance="b"}', values: 200-1x90}
       - {series: 'caxton_disk_size_bytes{job="bad",instance="b"}', values: 1000x90}
+      - {series: 'caxton_backup_age_seconds{job="bad",instance="b"}', values: 0+60x90}
+      - {series: 'caxton_backup_age_max_seconds{job="bad",instance="b"}', values: 4200x90}
       - {series: 'caxton_instances{job="bad",instance="b"}', values: 95x90}
       - {series: 'caxton_instances_max{job="bad",instance="b"}', values: 100x90}
       - {series: 'caxton_expiry_timestamp_seconds{job="bad",instance="b",kind="root"}', values: 86400x90}
@@ -44,4 +46,4 @@ tests:
     promql_expr_test:
       - expr: count by (job) (ALERTS{alertstate="firing"})
         eval_time: 90m
-        exp_samples: [{labels: '{job="bad"}', value: 20}, {labels: '{job="caxton-new"}', value: 1}]
+        exp_samples: [{labels: '{job="bad"}', value: 21}, {labels: '{job="caxton-new"}', value: 1}]

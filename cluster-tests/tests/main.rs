@@ -15,6 +15,7 @@ mod released_api;
 mod remote;
 mod remote_messages;
 mod restored_access;
+mod scheduled_backups;
 mod tidy;
 
 use std::{env, path::Path, sync::LazyLock};

@@ -44,6 +44,13 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} will be full within six hours"
           command: caxton doctor
+      - alert: CaxtonBackupOverdue
+        expr: caxton_backup_age_seconds > caxton_backup_age_max_seconds
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} knows of no complete backup for {{ $value | humanizeDuration }}"
+          command: caxton doctor
       - alert: CaxtonInstancesNearLimit
         expr: caxton_instances / caxton_instances_max > 0.9
         for: 10m

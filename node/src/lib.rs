@@ -83,6 +83,7 @@ pub fn demo_imports(name: &str) -> Option<&'static [&'static str]> {
     Some(caxton_runtime::demos::Demo::find(name)?.imports)
 }
 
+pub use caxton_backups as scheduled_backups;
 pub use caxton_cluster::{damage::damaged_files, join::JoinClusterError, start::StartClusterError};
 pub use caxton_config::Secret;
 pub use caxton_egress::tools::run_confined;

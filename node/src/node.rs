@@ -26,6 +26,7 @@ use caxton_actors::{
 };
 use caxton_audit::EventType;
 use caxton_audit_service::{Audit, StartAuditError, observer, runs::RunEvents};
+use caxton_backups::{Backups, Schedule};
 use caxton_cluster::{
     authority,
     checks::{self, Phase},
@@ -145,6 +146,11 @@ impl Node {
         wasm.check_limits(&BTreeMap::new())?;
         let external_parts = ExternalParts::open(&config, &providers, &folder)?;
         let outbound = Outbound::open(&config).map_err(StartNodeError::Outbound)?;
+        let schedule = Schedule::open(&config, &folder).map_err(StartNodeError::Backups)?;
+        if schedule.is_some() && socket.is_none() {
+            let reason = "`backup.to` needs a cluster, also of one node: see `caxton cluster init`";
+            return Err(StartNodeError::Backups(reason.to_owned()));
+        }
         config
             .audit_export
             .iter()
@@ -371,6 +377,18 @@ impl Node {
             .transpose()
             .map_err(|error| StartNodeError::Load(error.to_string()))?;
 
+        let backups = schedule
+            .zip(partitions.clone())
+            .map(|(schedule, partitions)| {
+                Arc::new(Backups {
+                    schedule,
+                    partitions,
+                    control: Arc::clone(&control),
+                    audit: Arc::clone(&audit),
+                    environment: Arc::clone(&environment),
+                })
+            });
+
         let (phase, phase_now) = watch::channel(Phase::Starting);
         let about = About {
             name: config.node.name.clone(),
@@ -406,6 +424,7 @@ impl Node {
             identity,
             cluster,
             partitions,
+            backups,
             devices,
             drain,
             about,
@@ -540,6 +559,12 @@ fn spawn_maintenance(app: &App) {
         stop.clone()
             .run_until_cancelled_owned(async move { providers.watch().await }),
     );
+    if let Some(backups) = app.backups.clone() {
+        app.tasks.spawn(
+            stop.clone()
+                .run_until_cancelled_owned(async move { backups.run().await }),
+        );
+    }
     let Some(cluster) = cluster else { return };
     app.tasks
         .spawn(authority::run(Arc::clone(&cluster.authority), stop.clone()));

@@ -73,6 +73,9 @@ pub enum StartNodeError {
     /// The settings of secrets or external calls cannot be used.
     #[error(transparent)]
     External(#[from] caxton_runtime::external::OpenExternalError),
+    /// The settings of scheduled backups cannot be used.
+    #[error("{0}")]
+    Backups(String),
     /// The control group for workers cannot be used.
     #[error(transparent)]
     Cgroup(#[from] CgroupError),

@@ -37,7 +37,7 @@ pub struct Backup {
 revocations, but no API keys."
 )]
 pub struct Restore {
-    /// The backup. Of several from the data folders of one cluster, the newest copy of each partition counts
+    /// The backup: a file, s3://BUCKET/KEY, or the folder or prefix of scheduled backups for the newest. Of several from the data folders of one cluster, the newest copy of each partition counts
     #[arg(value_name = "FILE", required = true, value_hint = ValueHint::FilePath)]
     pub files: Vec<PathBuf>,
     /// Restore only this agent, or the entity TENANT/AGENT/ID; repeatable

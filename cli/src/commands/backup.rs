@@ -1,6 +1,7 @@
 //! `caxton backup` and `caxton restore`. The node sends and receives plain data; only this command has the passphrase.
 
 mod selection;
+mod source;
 
 use std::{
     collections::BTreeSet,
@@ -23,7 +24,10 @@ use tokio::{
     task::spawn_blocking,
 };
 
-use self::selection::{Selection, counts};
+use self::{
+    selection::{Selection, counts},
+    source::Source,
+};
 use super::{App, security::passphrase};
 use crate::{
     args::{Backup, PassphraseFrom, Restore},
@@ -72,34 +76,25 @@ fn folder_of(file: &Path) -> &Path {
         .unwrap_or(Path::new("."))
 }
 
-/// Decrypts backups into temporary files without a name, and restores all their agents into nothing. Errors name a file by `shown`.
-fn trial_restore<'a>(
-    files: &'a [PathBuf],
-    shown: impl Fn(&'a Path) -> &'a Path,
+/// Decrypts backups into temporary files without a name, and restores all their agents into nothing.
+fn trial_restore(
+    sources: &[Source],
     passphrase: &Passphrase,
 ) -> Result<(Archive, Contents), CliError> {
-    let first = first_of(files);
+    let first = first_of(sources);
     let unreadable =
-        |file, error: &dyn std::error::Error| failed("cannot be restored", shown(file), error);
-    // Beside the backup there is probably room for it; the folder for temporary files may be in memory.
-    let scratch = || {
-        tempfile::tempfile_in(folder_of(first))
-            .or_else(|_| tempfile::tempfile())
-            .map_err(|error| unreadable(first, &error))
-    };
+        |file, error: &dyn std::error::Error| failed("cannot be restored", file, error);
+    let scratch = || source::scratch(first).map_err(|error| unreadable(first, &error));
     let mut all =
         ArchiveReader::new(scratch()?, scratch()?).map_err(|error| unreadable(first, &error))?;
-    for file in files {
-        let opened = File::open(file).map_err(|error| unreadable(file, &error))?;
-        let mut reader = SealedReader::open(BufReader::new(opened), passphrase.expose())
-            .map_err(|error| unreadable(file, &error))?;
+    for Source { name, file } in sources {
+        let mut reader = SealedReader::open(BufReader::new(file), passphrase.expose())
+            .map_err(|error| unreadable(name, &error))?;
         all.add(&mut reader)
-            .map_err(|error| unreadable(file, &error))?;
+            .map_err(|error| unreadable(name, &error))?;
     }
     let archive = all.finish().map_err(|error| unreadable(first, &error))?;
-    let contents = archive
-        .restore(&archive.agents(), false, &mut |_piece| Ok(Vec::new()))
-        .map_err(|error| unreadable(first, &error))?;
+    let contents = archive.trial().map_err(|error| unreadable(first, &error))?;
     Ok((archive, contents))
 }
 
@@ -116,7 +111,7 @@ pub(super) fn authority_in(
     let passphrase = passphrase(app, &from, false).map_err(|error| {
         error.fix("use --backup-passphrase-file FILE, readable only by its owner")
     })?;
-    let (archive, _) = trial_restore(&[file.to_owned()], |_own| file, &passphrase)?;
+    let (archive, _) = trial_restore(&[Source::open(file)?], &passphrase)?;
     if archive.authority.is_empty() {
         let what = format!("{} contains no certificate authority", file.display());
         return Err(CliError::new(&explain::BACKUP, Exit::Failed, what)
@@ -125,8 +120,8 @@ pub(super) fn authority_in(
     Ok(archive.authority)
 }
 
-fn first_of(files: &[PathBuf]) -> &Path {
-    files.first().map_or(Path::new(""), PathBuf::as_path)
+fn first_of(sources: &[Source]) -> &Path {
+    sources.first().map_or(Path::new(""), |first| &first.name)
 }
 
 fn report(
@@ -188,6 +183,14 @@ fn gaps(archive: &Archive) -> Vec<String> {
 pub(super) async fn backup(app: &App, args: Backup) -> Result<Exit, CliError> {
     let file = args.file.as_path();
     let unwritable = |error: &dyn std::error::Error| failed("cannot be written", file, error);
+    if source::url(file).is_some() {
+        return Err(CliError::new(
+            &explain::BACKUP,
+            Exit::Usage,
+            "this command writes only to a file",
+        )
+        .fix("to let the cluster write to S3, set backup.to in the configuration of its nodes"));
+    }
     if file.symlink_metadata().is_ok() {
         let what = format!("{} exists", file.display());
         return Err(CliError::new(&explain::BACKUP, Exit::Conflict, what)
@@ -234,8 +237,11 @@ pub(super) async fn backup(app: &App, args: Backup) -> Result<Exit, CliError> {
     written.map_err(|error| unwritable(&error))?;
 
     progress.step("  verifying it by a trial restore …");
-    let (archive, contents) =
-        trial_restore(&[draft.path().to_owned()], |_draft| file, &passphrase)?;
+    let written = Source {
+        name: file.to_owned(),
+        file: draft.reopen().map_err(|error| unwritable(&error))?,
+    };
+    let (archive, contents) = trial_restore(&[written], &passphrase)?;
     drop(progress);
     if !archive.header.gaps.is_empty() && !args.partial {
         let mut error = CliError::new(
@@ -263,13 +269,14 @@ pub(super) async fn backup(app: &App, args: Backup) -> Result<Exit, CliError> {
 }
 
 pub(super) async fn restore(app: &App, args: Restore) -> Result<Exit, CliError> {
-    let (file, passphrase) = (
-        first_of(&args.files),
-        passphrase(app, &args.passphrase, false)?,
-    );
+    let passphrase = passphrase(app, &args.passphrase, false)?;
     let progress = app.terminal.progress();
+    progress.step("  reading the backup …");
+    let sources = args.files.iter().map(|file| Source::open(file));
+    let sources = sources.collect::<Result<Vec<_>, _>>()?;
+    let file = first_of(&sources);
     progress.step("  verifying the backup …");
-    let (mut archive, contents) = trial_restore(&args.files, |file| file, &passphrase)?;
+    let (mut archive, contents) = trial_restore(&sources, &passphrase)?;
     if args.verify {
         drop(progress);
         return report(
@@ -289,7 +296,7 @@ pub(super) async fn restore(app: &App, args: Restore) -> Result<Exit, CliError> 
         // SECURITY: an operator who restores one agent does not expect a deleted secret or webhook to be valid again.
         archive.omit_external();
     }
-    let mut selection = Selection::new(app, &archive, &args).await?;
+    let mut selection = Selection::new(app, &archive, file, &args).await?;
     if app.global.is_dry_run {
         drop(progress);
         app.terminal.dry_run(&selection.plan())?;
@@ -319,7 +326,10 @@ pub(super) async fn restore(app: &App, args: Restore) -> Result<Exit, CliError> 
         &archive,
         contents,
         &selection.skipped,
-        "restored",
+        &match args.files.first() {
+            Some(named) if named != file => format!("{} restored", file.display()),
+            _ => "restored".to_owned(),
+        },
     )?;
     if let Some(kept) = selection.kept() {
         app.terminal.hint(&format!("  {kept}"));

@@ -12,7 +12,15 @@ use crate::node::{
 
 #[test]
 fn manual_lists_the_metrics_of_a_node() -> Result<()> {
-    let home = Home::new(binary())?;
+    let mut home = Home::new(binary())?;
+    succeed(
+        &home,
+        "umask 077; echo 'a passphrase of the test' >passphrase; mkdir backups",
+    )?;
+    for (setting, file) in [("TO", "backups"), ("PASSPHRASE_FILE", "passphrase")] {
+        let path = home.path().join(file).display().to_string();
+        home.set(&format!("CAXTON_BACKUP_{setting}"), path);
+    }
     let _nodes = three_nodes(&home)?;
     let scraped = succeed(&home, "caxton api get /metrics")?;
     let served: BTreeSet<String> = scraped

@@ -5,6 +5,7 @@
 //! | `signature` | credentials, and Signature Version 4 |
 //! | `service` | one request to a service, and its error |
 //! | `secrets_manager` | the current version of a secret |
+//! | `s3` | the objects of a bucket |
 //!
 //! Decision: the SDK of AWS would add a second HTTP client and dozens of crates for a few operations. The price: credentials come
 //! only from a file.
@@ -15,9 +16,11 @@
     reason = "a name that needs no comment has none, and errors are documented where they are defined"
 )]
 
+mod s3;
 mod secrets_manager;
 mod service;
 mod signature;
 
+pub use s3::Bucket;
 pub use secrets_manager::{SecretDescription, SecretsManager};
 pub use service::{AwsError, Service, within};

@@ -16,6 +16,8 @@
 //! SECURITY: `/health/ready` needs no credential, so texts contain figures and dates, and never a path, name or
 //! address.
 
+mod backups;
+pub use backups::BackupFacts;
 pub mod connections;
 mod encryption;
 mod protections;
@@ -173,6 +175,12 @@ pub fn judge(facts: &Facts) -> Vec<Check> {
     checks.extend(protections::encryption(facts));
     checks.extend(providers::check(&facts.key_providers));
     checks.extend(facts.secrets.map(secrets::check));
+    checks.extend(
+        facts
+            .backups
+            .as_ref()
+            .map(|backups| backups::check(backups, facts.now)),
+    );
     checks.extend(secrets::check_tools(facts.changed_tools));
     checks.extend(protections::workers(facts));
     checks.push(audit_log(facts));

@@ -19,6 +19,12 @@ pub(super) const SECRETS_MANAGER: AwsKeys = [
     "secrets.aws.endpoint",
 ];
 
+pub(super) const S3: AwsKeys = [
+    "backup.s3.region",
+    "backup.s3.credentials_file",
+    "backup.s3.endpoint",
+];
+
 /// How to reach one service of AWS.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AwsSettings {

@@ -12,6 +12,7 @@ use caxton_capabilities::Name;
 use super::{
     api_access::{ApiLimits, Jwt, jwt_of, limits_of},
     aws::{self, AwsSettings},
+    backup,
     console::{self, OtelVariables},
     contradictions::{check_compile, check_encryption, check_messages, check_security},
     documented,
@@ -23,8 +24,8 @@ use super::{
     remote::RemoteListen,
     resolve::{Origin, Resolver, Summary},
     sections::{
-        Agents, Alerts, ApiSettings, AuditExport, AuditSettings, Cluster, Compile, Console, Egress,
-        Encryption, ExportForm, Isolation, JwtSettings, LimitSettings, Log, MeshSettings,
+        Agents, Alerts, ApiSettings, AuditExport, AuditSettings, Backup, Cluster, Compile, Console,
+        Egress, Encryption, ExportForm, Isolation, JwtSettings, LimitSettings, Log, MeshSettings,
         MessageAudit, Messages, Metrics, Mode, NodeSettings, Oidc, Remote, SecretSettings,
         Security, Store, TlsSettings, Top, Trace, UserSettings, Workers,
     },
@@ -75,6 +76,10 @@ pub struct Config {
     pub compile: Compile,
     /// The store on disk.
     pub store: Store,
+    /// Scheduled backups.
+    pub backup: Backup,
+    /// S3, if backups can be stored in it or read from it.
+    pub s3: Option<AwsSettings>,
     /// Encryption of the data folder.
     pub encryption: Encryption,
     /// The keys and files of tenants' secrets.
@@ -237,6 +242,8 @@ pub(super) fn check(from: &mut Resolver<'_>) -> Option<Config> {
     let limits = limits::read(from);
     let compile = Compile::read(from);
     let store = Store::read(from);
+    let backup = Backup::read(from);
+    let s3 = AwsSettings::read_optional(from, aws::S3);
     let encryption = Encryption::read(from);
     let mut secrets = SecretSettings::read(from);
     let secrets_manager = AwsSettings::read_optional(from, aws::SECRETS_MANAGER);
@@ -264,6 +271,9 @@ pub(super) fn check(from: &mut Resolver<'_>) -> Option<Config> {
     }
     if let Some(alerts) = &alerts {
         console::check_alerts(from, alerts);
+    }
+    if let (Some(backup), Some(s3)) = (&backup, &s3) {
+        backup::check(from, backup, s3.as_ref());
     }
     if let Some(compile) = &compile {
         check_compile(from, compile);
@@ -318,6 +328,8 @@ pub(super) fn check(from: &mut Resolver<'_>) -> Option<Config> {
         limits,
         compile: compile?,
         store: store?,
+        backup: backup?,
+        s3: s3?,
         trace: trace?,
         audit_messages: audit.as_ref()?.messages,
         audit_retention_days: audit?.retention_days,

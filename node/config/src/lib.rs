@@ -17,6 +17,7 @@
 //! | [`external`] | private addresses, and commands of tools |
 //! | [`keys`] | providers of keys, and references to keys in them |
 //! | [`aws`] | region, credentials and endpoint of a service of AWS |
+//! | [`backup`] | where scheduled backups are stored |
 //! | [`remote`] | addresses and networks of the gateway for remote agents |
 //! | [`console`] | the console's identity provider, alerts, and the variables of OpenTelemetry |
 //! | [`limits`] | default limits of programs |
@@ -40,6 +41,7 @@
 
 mod api_access;
 mod aws;
+mod backup;
 mod certificates;
 mod check;
 mod cipher_suites;
@@ -75,6 +77,7 @@ mod tests;
 
 pub use api_access::{Algorithms, ApiLimits, JwksUrl, Jwt, JwtKeys, Names, RateMax};
 pub use aws::AwsSettings;
+pub use backup::BackupLocation;
 pub use certificates::{NamedCertificate, expired_certificates, named_certificates};
 pub use check::{Api, Config, Export, ExportTo, Mesh, Node, Tls};
 pub use cipher_suites::CipherSuites;
@@ -91,7 +94,7 @@ pub use remote::RemoteListen;
 pub use resolve::{Origin, Setting, Summary};
 pub use secret::Secret;
 pub use sections::{
-    Agents, AgentsMax, Alerts, Cluster, Compile, Console, Egress, Encryption, ExportForm,
+    Agents, AgentsMax, Alerts, Backup, Cluster, Compile, Console, Egress, Encryption, ExportForm,
     GoogleKmsSettings, Isolation, KeyProvider, Log, LogFormat, LogLevel, LongReactionPriority,
     MessageAudit, Messages, Metrics, Mode, Oidc, Pkcs11Settings, ProtectionLevel, Remote,
     SecretSettings, Security, Store, Trace, Workers,

@@ -125,6 +125,8 @@ pub(super) fn keys() -> impl Iterator<Item = &'static str> {
         Agents::KEYS,
         Compile::KEYS,
         Store::KEYS,
+        Backup::KEYS,
+        &crate::aws::S3,
         Encryption::KEYS,
         SecretSettings::KEYS,
         &crate::aws::SECRETS_MANAGER,

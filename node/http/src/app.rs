@@ -88,6 +88,8 @@ pub struct AppParts {
     pub cluster: Option<Arc<Cluster>>,
     /// The partitions of that cluster.
     pub partitions: Option<Arc<Partitions>>,
+    /// Its scheduled backups, if this node has settings for them.
+    pub backups: Option<Arc<caxton_backups::Backups>>,
     /// The remote agents of that cluster.
     pub devices: Option<Arc<Devices>>,
     /// Whether the node is drained: it accepts no new agents.

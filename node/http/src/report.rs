@@ -111,6 +111,10 @@ pub(crate) fn observe(app: &App, access: &AccessSummary, logins: Option<&Logins>
         is_frozen_locally: app.access.frozen_here().is_some(),
         key_providers: app.providers.health(),
         secrets: access.secrets,
+        backups: app
+            .backups
+            .as_ref()
+            .map(|backups| backups.facts(app.about.started)),
         changed_tools: app.external.changed_tool_count(),
         encryption: app.vault.as_ref().map(|vault| vault.status()),
         is_without_jwt_keys: jwt_keys == Some(KeysHeld::Missing),

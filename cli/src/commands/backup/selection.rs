@@ -1,11 +1,11 @@
 //! What a restore adds to the cluster, and what it skips.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, path::Path};
 
 use caxton_api::types::{DryRun, counted};
 use caxton_capabilities::Address;
 
-use super::{failed, first_of, not_in_backup, send_entity, step};
+use super::{failed, not_in_backup, send_entity, step};
 use crate::{
     args::Restore,
     commands::{App, agent_or_entity},
@@ -37,9 +37,10 @@ impl Selection {
     pub(super) async fn new(
         app: &App,
         archive: &Archive,
+        file: &Path,
         args: &Restore,
     ) -> Result<Self, CliError> {
-        let (client, file) = (app.client()?.with_dry_run(false), first_of(&args.files));
+        let client = app.client()?.with_dry_run(false);
         let named = args
             .agents
             .iter()

@@ -63,6 +63,8 @@ pub struct Facts {
     pub key_providers: std::collections::BTreeMap<String, Option<String>>,
     /// `None` if the cluster has no secrets.
     pub secrets: Option<super::SecretCounts>,
+    /// `None` if this node schedules no backups.
+    pub backups: Option<super::BackupFacts>,
     /// Approved tools whose descriptions have changed, as far as this node's sessions have seen.
     pub changed_tools: usize,
 }

@@ -73,6 +73,7 @@ pub(crate) fn healthy() -> Facts {
         has_workers: false,
         encryption: None,
         secrets: None,
+        backups: None,
         changed_tools: 0,
         key_providers: [].into(),
     }

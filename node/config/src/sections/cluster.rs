@@ -10,6 +10,7 @@ use caxton_capabilities::Name;
 
 use super::{Isolation, KeyProvider, hours, mins, secs};
 use crate::{
+    backup::{self, BackupLocation},
     cipher_suites::CipherSuites,
     keys,
     lists::{Labels, Seeds},
@@ -88,6 +89,22 @@ section! {
     pub struct Cluster in "cluster." {
         /// Nodes that vote on changes: 1, 3 or 5.
         voters: usize = "3", voters;
+    }
+}
+
+section! {
+    /// Scheduled backups.
+    pub struct Backup in "backup." {
+        /// Where they are stored. `None`: there are none.
+        to: Option<BackupLocation> = "", backup::location;
+        /// The time between two.
+        every: Duration = "24h", duration(secs(1), hours(24 * 30));
+        /// How many complete ones are kept.
+        keep: usize = "14", count(1, 10_000);
+        /// The file with the passphrase that encrypts them.
+        passphrase_file: Option<PathBuf> = "", path;
+        /// Whether they contain the CA.
+        with_ca: bool = "false", word;
     }
 }
 

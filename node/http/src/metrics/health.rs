@@ -72,6 +72,21 @@ pub(super) fn register(facts: &Facts, registry: &mut Registry) {
         let help = "Maximum number of dead letters; beyond it the oldest is dropped";
         gauge("caxton_dead_letters_max", help, max);
     }
+    if let Some(backups) = &facts.backups {
+        let help = "Age of the last complete scheduled backup; without one, the time since the node started";
+        gauge(
+            "caxton_backup_age_seconds",
+            help,
+            backups.age(facts.now).as_secs(),
+        );
+        let help = "The age at which that backup is overdue";
+        gauge(
+            "caxton_backup_age_max_seconds",
+            help,
+            backups.age_max().as_secs(),
+        );
+        gauge("caxton_backup_bytes", "Size of that backup", backups.bytes);
+    }
     let Fill { used, max } = facts.audit_queue;
     gauge(
         "caxton_audit_queue",
@@ -122,6 +137,7 @@ mod tests {
             control_group: None,
             validities: vec![key.named("ci")],
             secrets: None,
+            backups: None,
             changed_tools: 0,
             key_providers: [].into(),
             is_without_jwt_keys: false,

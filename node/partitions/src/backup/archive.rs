@@ -123,6 +123,11 @@ impl Archive {
             .collect()
     }
 
+    /// Restores all its agents into nothing.
+    pub fn trial(&self) -> Result<Contents, ArchiveError> {
+        self.restore(&self.agents(), false, &mut |_piece| Ok(Vec::new()))
+    }
+
     /// Leaves its secrets, models, tools and webhooks out of a restore.
     pub fn omit_external(&mut self) {
         if let Ok(mut access) = Access::decode(&self.access) {

@@ -107,6 +107,11 @@ fn key_files(config: &Config) -> Vec<PathBuf> {
         &config.egress.proxy_credentials_file,
         &config.oidc.client_secret_file,
         &config.alerts.webhook_secret_file,
+        &config.backup.passphrase_file,
+        &config
+            .s3
+            .as_ref()
+            .and_then(|aws| aws.credentials_file.clone()),
         &config
             .secrets_manager
             .as_ref()

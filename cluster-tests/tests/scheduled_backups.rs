@@ -1,0 +1,210 @@
+//! Backups that the cluster takes by itself, in a folder and in S3.
+
+use std::fs;
+
+use anyhow::{Context as _, Result, bail};
+use caxton_cluster_tests::{Home, polls};
+use caxton_testing::needs;
+use serde_json::json;
+
+use crate::{
+    aws::Aws,
+    binary,
+    node::shell::{run, succeed, three_nodes},
+};
+
+const OTHER_CLUSTER: &str = "caxton-0123456789abcdef-20200101T000000Z.backup";
+
+fn configure(home: &mut Home, settings: &str) -> Result<()> {
+    succeed(
+        home,
+        "umask 077; echo 'a passphrase of the test' >passphrase",
+    )?;
+    let file = home.path().join("node.yaml");
+    fs::write(
+        &file,
+        format!("backup: {{passphrase_file: passphrase, {settings}}}"),
+    )?;
+    home.set("CAXTON_CONFIG", file.display().to_string());
+    Ok(())
+}
+
+/// Repeats a line until it succeeds.
+fn until(home: &Home, line: &str) -> Result<String> {
+    let mut last = String::new();
+    for () in polls() {
+        let ran = run(home, line)?;
+        if ran.code == 0 {
+            return Ok(ran.text());
+        }
+        last = ran.text() + &ran.stderr;
+    }
+    bail!("`{line}` does not succeed: {last}\n{}", home.log()?)
+}
+
+/// Waits until the check `backups` has this text.
+fn until_check(home: &Home, text: &str) -> Result<String> {
+    until(
+        home,
+        &format!("caxton api get /health/ready >ready; grep -e '{text}' ready || ! cat ready"),
+    )
+}
+
+fn restore(from: &str) -> String {
+    format!("CAXTON_CONFIG=node.yaml caxton restore {from} --passphrase-file passphrase")
+}
+
+#[test]
+fn next_leader_continues_the_backups_in_a_folder_and_keeps_the_newest() -> Result<()> {
+    let mut home = Home::new(binary())?;
+    configure(&mut home, "to: backups, every: 4s, keep: 2")?;
+    let [leader, _second, _third] = three_nodes(&home)?;
+    succeed(
+        &home,
+        "caxton agent deploy demo:echo && caxton context select node-3",
+    )?;
+    until_check(&home, "cannot list .*backups")?;
+
+    succeed(
+        &home,
+        &format!("mkdir backups && touch backups/notes backups/{OTHER_CLUSTER}"),
+    )?;
+    let own = format!("ls backups | grep -v -e notes -e {OTHER_CLUSTER} -e partial");
+    let first = until(&home, &format!("{own} | head -n 1"))?;
+    until(&home, "test $(caxton cluster status --jq .survives) = 1")?;
+    succeed(&home, "caxton cluster status --wait healthy --timeout 60s")?;
+    leader.kill()?;
+    let before = succeed(&home, &format!("{own} | tail -n 1"))?;
+    until(
+        &home,
+        &format!("test ! -e backups/{before} && test $({own} | wc -l) = 2"),
+    )?;
+    succeed(
+        &home,
+        &format!(
+            "test ! -e backups/{first} && ls backups/notes backups/{OTHER_CLUSTER}",
+            first = first.trim()
+        ),
+    )?;
+    succeed(
+        &home,
+        "caxton api get /metrics | grep '^caxton_backup_bytes [1-9]'",
+    )?;
+    succeed(
+        &home,
+        "caxton audit list --type resource.deleted -o json | grep backup:caxton-",
+    )?;
+
+    let refused = run(&home, &restore("backups"))?;
+    assert!(refused.stderr.contains(OTHER_CLUSTER), "{}", refused.stderr);
+    succeed(&home, &format!("rm backups/{OTHER_CLUSTER}"))?;
+    let agents = until(
+        &home,
+        &format!("{} --verify --jq .agents", restore("backups")),
+    )?;
+    assert_eq!(agents.trim(), "1");
+    Ok(())
+}
+
+#[test]
+fn backups_outlast_a_full_or_stalled_bucket_and_restore_a_lost_cluster() -> Result<()> {
+    needs!(Moto);
+    let mut home = Home::new(binary())?;
+    let mut aws = Aws::start("s3", home.path())?;
+    configure(
+        &mut home,
+        &format!(
+            "to: 's3://acme/a/b', every: 4s, keep: 1, s3: {}",
+            aws.settings
+        ),
+    )?;
+    let node = home.start_node(&[])?;
+    until_check(&home, "NoSuchBucket")?;
+    let region = json!({"LocationConstraint": "eu-central-1"});
+    aws.call(
+        "create_bucket",
+        json!({"Bucket": "acme", "CreateBucketConfiguration": region}),
+    )?;
+    until_check(&home, "backup is s3://acme/a/b/caxton-")?;
+
+    // Enough for two parts, as messages that wait for a stopped agent.
+    succeed(
+        &home,
+        "touch full && caxton agent deploy demo:echo && caxton agent stop echo",
+    )?;
+    let send = "caxton message send --to echo --durable --content-file";
+    succeed(
+        &home,
+        &format!(
+            "head -c 180000 /dev/urandom | base64 >text; for _ in $(seq 40); do {send} text || exit; done"
+        ),
+    )?;
+    until_check(&home, "UploadPart failed with 403 QuotaExceeded")?;
+    succeed(&home, &format!("{} --verify", restore("s3://acme/a/b")))?;
+
+    aws.signal("STOP")?;
+    succeed(&home, &format!("rm full; echo last | {send} -"))?;
+    aws.signal("CONT")?;
+    let messages = format!(
+        "test $({} --verify --jq .messages) = 41",
+        restore("s3://acme/a/b/")
+    );
+    until(&home, &messages)?;
+    node.stop()?;
+    let uploads = aws.call("list_multipart_uploads", json!({"Bucket": "acme"}))?;
+    // At most the one that the stop has interrupted.
+    assert!(uploads.pointer("/Uploads/1").is_none(), "{uploads}");
+    let newest = succeed(
+        &home,
+        &format!("{} --verify --jq .file", restore("s3://acme/a/b")),
+    )?;
+
+    // A new cluster with the same settings.
+    succeed(&home, "rm -r .local .config")?;
+    let _node = home.start_node(&[])?;
+    until_check(&home, "backup is s3://acme/a/b/caxton-")?;
+    let refused = run(&home, &restore("s3://acme/a/b"))?;
+    let name = newest.rsplit('/').next().context("no name")?;
+    assert!(
+        refused.code != 0 && refused.stderr.contains(name),
+        "{}",
+        refused.stderr
+    );
+    assert_eq!(
+        succeed(&home, &format!("{} --jq .messages", restore(&newest)))?,
+        "41"
+    );
+
+    aws.signal("KILL")?;
+    until_check(&home, "cannot list").map(drop)
+}
+
+#[test]
+fn node_refuses_backups_that_cannot_work() -> Result<()> {
+    let mut home = Home::new(binary())?;
+    for (settings, before, refusal) in [
+        ("to: 's3://acme'", "true", "`backup.s3` is missing"),
+        (
+            "to: 's3://acme', s3: {region: a}",
+            "true",
+            "`backup.s3.credentials_file` is missing",
+        ),
+        (
+            "to: .local/share/caxton/dev/node-1/backups",
+            "true",
+            "inside the data folder",
+        ),
+        (
+            "to: backups",
+            "chmod 644 passphrase",
+            "backup.passphrase_file",
+        ),
+    ] {
+        configure(&mut home, settings)?;
+        succeed(&home, before)?;
+        let error = home.start_node(&[]).err().context("the node has started")?;
+        let error = Vec::from_iter(error.to_string().split_whitespace()).join(" ");
+        assert!(error.contains(refusal), "{error}");
+    }
+    Ok(())
+}
