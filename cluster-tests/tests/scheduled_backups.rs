@@ -132,7 +132,7 @@ fn backups_outlast_a_full_or_stalled_bucket_and_restore_a_lost_cluster() -> Resu
         &home,
         "touch full && caxton agent deploy demo:echo && caxton agent stop echo",
     )?;
-    let send = "caxton message send --to echo --durable --content-file";
+    let send = "caxton message send --to echo --delivery at-least-once --content-file";
     succeed(
         &home,
         &format!(

@@ -22,10 +22,10 @@ fn status(home: &Home, node: &NodeProcess, options: &str) -> Result<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn listeners_answer_only_permitted_addresses() -> Result<()> {
+async fn api_and_gateway_answer_only_permitted_addresses() -> Result<()> {
     needs!(Curl);
     let mut home = Home::new(binary())?;
-    for listener in ["API", "MESH", "REMOTE"] {
+    for listener in ["API", "REMOTE"] {
         home.set(&format!("CAXTON_{listener}_ALLOW_FROM"), "127.0.0.0/24");
         home.set(&format!("CAXTON_{listener}_DENY_FROM"), "127.0.0.2");
     }
@@ -46,12 +46,25 @@ async fn listeners_answer_only_permitted_addresses() -> Result<()> {
     })
     .await?;
     assert!(refused.contains("\"address-denied\"} 2"), "{refused}");
+    Ok(())
+}
 
-    let seed = node.mesh_address()?;
-    let join = |from: &str| home.start_node(&["--join", &seed, "--mesh-listen", from]);
-    let error = join("127.0.0.2:0").err().context("a denied node joined")?;
-    assert!(error.to_string().contains("timed out"), "{error}");
-    join("127.0.0.3:0").map(drop)
+#[test]
+fn node_joins_only_from_a_permitted_address() -> Result<()> {
+    for (allowed, denied, joins) in [
+        ("127.0.0.1", "127.0.0.2", true),
+        ("127.0.0.0/8", "127.0.0.1", false),
+    ] {
+        let mut home = Home::new(binary())?;
+        home.set("CAXTON_MESH_ALLOW_FROM", allowed);
+        home.set("CAXTON_MESH_DENY_FROM", denied);
+        let first = home.start_node(&[])?;
+        match home.start_node(&["--join", &first.mesh_address()?]) {
+            Ok(_second) => assert!(joins),
+            Err(error) => assert!(!joins && error.to_string().contains("timed out"), "{error}"),
+        }
+    }
+    Ok(())
 }
 
 #[test]
