@@ -86,3 +86,24 @@ fn api_uses_only_the_configured_cipher_suites() -> Result<()> {
     }
     succeed(&home, "caxton node show").map(drop)
 }
+
+#[test]
+fn lists_that_permit_nobody_are_refused() -> Result<()> {
+    let home = Home::new(binary())?;
+    for (settings, refusal) in [
+        ("remote: {allow_from: []}", "`remote.allow_from` is empty"),
+        (
+            "api: {allow_from: 10.0.0.0/8}",
+            "does not permit that address",
+        ),
+    ] {
+        let line = format!("echo '{settings}' >node.yaml; caxton config validate node.yaml");
+        let ran = run(&home, &line)?;
+        assert!(
+            ran.code != 0 && ran.stderr.contains(refusal),
+            "{}",
+            ran.stderr
+        );
+    }
+    Ok(())
+}

@@ -74,7 +74,7 @@ impl SecretsManager {
         SecretDescription::of(&answer).ok_or_else(|| malformed("DescribeSecret"))
     }
 
-    /// The text or the bytes of a version.
+    /// The bytes of a version, or its text without the end of the last line, which `--secret-string file://…` includes.
     pub async fn value(&self, arn: &str, version: &str) -> Result<Zeroizing<Vec<u8>>, AwsError> {
         let request = json!({ "SecretId": arn, "VersionId": version });
         let mut answer = self.call("GetSecretValue", request).await?;
@@ -82,7 +82,12 @@ impl SecretsManager {
             Some(Value::String(text)) => Some(Zeroizing::new(text.into_bytes())),
             _ => None,
         };
-        let (text, encoded) = (take("SecretString"), take("SecretBinary"));
+        let (mut text, encoded) = (take("SecretString"), take("SecretBinary"));
+        if let Some(text) = &mut text
+            && text.pop_if(|last| *last == b'\n').is_some()
+        {
+            text.pop_if(|last| *last == b'\r');
+        }
         let value = text.or_else(|| STANDARD.decode(&*encoded?).ok().map(Zeroizing::new));
         value.ok_or_else(|| malformed("GetSecretValue"))
     }

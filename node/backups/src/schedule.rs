@@ -214,7 +214,16 @@ impl Backups {
             file,
             bytes,
             header,
-        } = draft.map_err(|error| format!("cannot take the backup: {error}"))?;
+        } = draft.map_err(|error| {
+            format!(
+                "cannot take the backup{}: {error}",
+                if settings.with_ca {
+                    " with `backup.with_ca`"
+                } else {
+                    ""
+                }
+            )
+        })?;
         let at = UNIX_EPOCH + Duration::from_millis(header.taken_ms);
         let name = BackupName::new(hex(&header.group), at, !header.gaps.is_empty());
         let written = storage.store(&name, file).await;
@@ -258,7 +267,7 @@ impl Backups {
 
     fn record(&self, kind: EventType, name: &str, ending: Ending, details: &str) {
         let resource = if name.is_empty() {
-            "cluster".to_owned()
+            "backup".to_owned()
         } else {
             format!("backup:{name}")
         };

@@ -61,7 +61,7 @@ impl fmt::Display for BackupLocation {
 }
 
 pub(super) fn location(given: Given<'_>) -> Result<Option<BackupLocation>, InvalidValue> {
-    if !given.text.contains("://") {
+    if !given.text.contains("://") && !given.text.starts_with("s3:") {
         return Ok(path(given)?.map(BackupLocation::Folder));
     }
     let parsed = BackupLocation::parse_s3(given.text).map(Some);

@@ -289,6 +289,7 @@ pub(super) fn check(from: &mut Resolver<'_>) -> Option<Config> {
     if let (Some(node), Some(api), Some(mesh)) = (&node, &api, &mesh) {
         check_exposure(from, node.mode, api.listen, mesh);
     }
+    check_address_lists(from, api.as_ref());
     if let (Some(node), Some(remote)) = (&node, &remote) {
         check_remote_exposure(from, node.mode, remote.listen);
     }
@@ -416,6 +417,29 @@ fn check_exposure(from: &mut Resolver<'_>, mode: Mode, listen: SocketAddr, mesh:
             &["mesh.advertise", "mesh.listen"],
             format!("other nodes cannot connect to `{}`", mesh.listen),
             "set `mesh.advertise` to the address at which other nodes reach this one",
+        );
+    }
+}
+
+fn check_address_lists(from: &mut Resolver<'_>, api: Option<&ApiSettings>) {
+    // SECURITY: an empty list, such as from a template, reads like "nobody" and would admit all.
+    for key in ["api.allow_from", "mesh.allow_from", "remote.allow_from"] {
+        if from.text(key).is_some_and(|text| text.is_empty()) {
+            let help = "list the permitted addresses, or remove the setting to permit all";
+            from.contradiction(&[key], format!("`{key}` is empty"), help);
+        }
+    }
+    let Some(api) = api else { return };
+    let filter = AddressFilter {
+        allowed: api.allow_from.clone(),
+        denied: api.deny_from.clone(),
+    };
+    let own = api.listen.ip();
+    if own.is_loopback() && !filter.admits(own) {
+        from.contradiction(
+            &["api.allow_from", "api.deny_from"],
+            format!("the API listens only on `{own}`, and does not permit that address"),
+            "add it to `api.allow_from`, or remove it from `api.deny_from`",
         );
     }
 }

@@ -89,6 +89,11 @@ async fn secret_in_aws_follows_its_rotation_and_serves_only_its_tenant() -> Resu
     until_state(&site, "missing").await?;
     site.sh("! grep -ra -e first-value -e second-value -e secret/of+tests .local node.log")?;
 
+    let whole = json!({"Name": "whole", "SecretString": "whole-value\r\n", "Tags": [{"Key": "caxton-tenant", "Value": "default"}]});
+    aws.call("create_secret", whole)?;
+    site.sh("caxton secret set key --from-aws whole")?;
+    assert_eq!(sent_value(&site).await?, "whole-value");
+
     let site = site.restart("")?;
     until_state(&site, "locked").await?;
     contains(&site.sh("caxton doctor || true")?, "set `secrets.aws`")

@@ -5,7 +5,11 @@
 use caxton_capabilities::Address;
 use serde_json::{Value, json};
 
-use crate::{checkpoint::Origin, event::Event, merkle::Hash};
+use crate::{
+    checkpoint::Origin,
+    event::{Event, Text},
+    merkle::Hash,
+};
 
 /// The type and the id in `operator:ada`, `acme/billing`, `acme/*`, a SPIFFE ID, or a word such as `cluster`.
 fn typed(text: &str) -> (&str, &str) {
@@ -47,7 +51,12 @@ fn without_nulls(mut object: Value) -> Value {
 /// The JSON, without an end of line.
 pub(super) fn to_json(origin: &Origin, sequence: u64, leaf: Hash, event: &Event) -> String {
     let context = &event.context;
-    let (actor, resource) = (typed(event.actor.as_str()), typed(event.resource.as_str()));
+    let node = context.node.as_ref().map(Text::as_str);
+    let [actor, resource] =
+        [event.actor.as_str(), event.resource.as_str()].map(|text| match node {
+            Some(node) if text == node || text == "node" => ("node", node),
+            _ => typed(text),
+        });
     let source_ip = context.address.as_ref().map(|address| {
         let with_port = address.as_str().parse::<core::net::SocketAddr>();
         with_port.map_or_else(|_bare| address.to_string(), |one| one.ip().to_string())
@@ -87,7 +96,7 @@ pub(super) fn to_json(origin: &Origin, sequence: u64, leaf: Hash, event: &Event)
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{EventType, Text, Timestamp};
+    use crate::{EventType, Timestamp};
 
     #[test]
     fn type_follows_from_the_form_of_a_name() {
@@ -108,6 +117,18 @@ mod tests {
         ] {
             assert_eq!(typed(text), expected);
         }
+    }
+
+    #[test]
+    fn recording_node_is_named_as_actor_and_as_resource() {
+        let (at, kind) = (Timestamp::from_millis(0), EventType::NodeStarted);
+        let mut event = Event::new(at, kind, "node-1", "start", "node");
+        event.context.node = Some(Text::escape("node-1"));
+        let origin = "caxton.test/node/node-1/audit".parse().unwrap();
+        let nested: Value =
+            serde_json::from_str(&to_json(&origin, 7, Hash([0; 32]), &event)).unwrap();
+        let node = json!({"type": "node", "id": "node-1"});
+        assert_eq!([&nested["actor"], &nested["resource"]], [&node, &node]);
     }
 
     #[test]

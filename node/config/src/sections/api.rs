@@ -115,6 +115,15 @@ section! {
 
 /// `none` or a duration.
 fn age(given: Given<'_>) -> Result<Option<Duration>, InvalidValue> {
+    if given.text.parse::<u64>().is_ok() {
+        let fix = format!("write `{}d` for days, or `none`", given.text);
+        let fix = if given.text == "0" {
+            "write `none`".to_owned()
+        } else {
+            fix
+        };
+        return Err(InvalidValue::new("has no unit", fix));
+    }
     let age = || duration(secs(1), hours(24 * 3_650))(given);
     (given.text != "none").then(age).transpose()
 }

@@ -305,6 +305,7 @@ pub(crate) async fn set_secret(call: &Call) -> Answer<Plan<'_>> {
                         node.about.name
                     ),
                 )
+                .remedy("correct the value at its source, or the settings `secrets` of that node")
             };
             node.external
                 .check_source(&address, &row)
