@@ -73,6 +73,8 @@ export default async function (test, { cluster, browser, receiver, otlp, order }
     const known = families.flatMap(([, name, type]) => name + ({ counter: "_total", histogram: "_bucket" }[type] ?? ""));
     // A metric with labels appears with its first value.
     const late = ["caxton_external_calls_total", "caxton_mesh_refused_total", "caxton_gateway_refused_total"];
+    // These need scheduled backups, as the cluster of `manual_lists_the_metrics_of_a_node` has them.
+    late.push("caxton_backup_age_seconds", "caxton_backup_age_max_seconds");
     const used = (JSON.stringify(queries) + config("prometheus/alerts.yaml")).match(/\b(caxton|process)_\w+/g);
     assert.deepEqual(used.filter((name) => !known.includes(name) && !late.includes(name)), []);
     for (const [, words] of config("prometheus/alerts.yaml").matchAll(/command: caxton (.*)/g)) await cluster.caxton(`${words} --help`);
