@@ -31,6 +31,13 @@ struct Content {
     blocks: BTreeMap<u64, Vec<u8>>,
 }
 
+impl Drop for Content {
+    fn drop(&mut self) {
+        // A child process that is being started has a copy of the descriptor, and would keep the lock.
+        let _ends_with_the_file = self.file.unlock();
+    }
+}
+
 /// The parts of a range that lie in one block each: its offset, and start and length within it.
 fn parts(offset: u64, len: usize) -> impl Iterator<Item = (u64, usize, usize)> {
     let (mut at, mut left) = (offset, len);

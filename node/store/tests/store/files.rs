@@ -481,7 +481,20 @@ async fn check_and_export_do_not_hide_damage_in_a_page_that_the_log_changes() {
     }
     fs::write(&path, &bytes).unwrap();
     let is_damaged = |error| matches!(error, OpenStoreError::Damaged { .. });
-    assert!(check(killed.path()).is_err_and(is_damaged));
-    assert!(caxton_store::export(killed.path(), &mut |_row| Ok(())).is_err());
-    assert!(try_open(killed.path()).is_err_and(is_damaged));
+    // None of these may leave its lock in a child process that is being started.
+    std::thread::scope(|scope| {
+        let children = scope.spawn(|| {
+            for _ in 0..200 {
+                std::process::Command::new("true").status().unwrap();
+            }
+        });
+        loop {
+            assert!(check(killed.path()).is_err_and(is_damaged));
+            assert!(caxton_store::export(killed.path(), &mut |_row| Ok(())).is_err());
+            assert!(try_open(killed.path()).is_err_and(is_damaged));
+            if children.is_finished() {
+                break;
+            }
+        }
+    });
 }
