@@ -17,7 +17,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 pub struct SecretDescription {
     pub arn: String,
     pub tags: BTreeMap<String, String>,
-    /// The id of the version `AWSCURRENT`. `None` if there is none, or the secret is marked for deletion.
+    /// The id of the version `AWSCURRENT`. `None` if the secret has no such version, or is marked for deletion.
     pub version: Option<String>,
 }
 

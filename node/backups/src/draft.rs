@@ -20,7 +20,7 @@ use futures_util::StreamExt as _;
 
 use crate::storage::blocking;
 
-/// The database of a trial restore takes up to this many times the size of its backup.
+/// The room that is required for the database of a trial restore, in sizes of its backup. An estimate.
 const TRIAL_FACTOR: u64 = 3;
 
 /// A backup that can be restored.

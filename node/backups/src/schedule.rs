@@ -1,7 +1,7 @@
 //! The leader of the control group takes a backup when the last one is `backup.every` old.
 //!
-//! It writes each result into a row. So another leader continues the schedule, and every node reports the age of the last backup,
-//! also while a node without these settings leads.
+//! It writes each result into a row. So another leader continues the schedule, and each node with these settings reports the age
+//! of the last backup, also while a node without them leads.
 
 use std::{
     error::Error as _,

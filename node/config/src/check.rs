@@ -422,7 +422,7 @@ fn check_exposure(from: &mut Resolver<'_>, mode: Mode, listen: SocketAddr, mesh:
 }
 
 fn check_address_lists(from: &mut Resolver<'_>, api: Option<&ApiSettings>) {
-    // SECURITY: an empty list, such as from a template, reads like "nobody" and would admit all.
+    // SECURITY: an empty list, such as from a template, appears to deny all addresses, but would permit them.
     for key in ["api.allow_from", "mesh.allow_from", "remote.allow_from"] {
         if from.text(key).is_some_and(|text| text.is_empty()) {
             let help = "list the permitted addresses, or remove the setting to permit all";

@@ -36,20 +36,18 @@ impl Summaries {
             text(event.context.rule.as_ref()),
         ];
         let key = (event.timestamp.as_millis().div_euclid(1_000), names);
-        let context = event.context.clone();
-        let summary = self.0.entry(key).or_insert(Summary {
-            first: event,
-            traces: Vec::new(),
-        });
-        let common = &mut summary.first.context;
-        common
-            .address
-            .take_if(|own| Some(&*own) != context.address.as_ref());
-        common
-            .user_agent
-            .take_if(|own| Some(&*own) != context.user_agent.as_ref());
-        (common.certificate_fingerprint)
-            .take_if(|own| Some(&*own) != context.certificate_fingerprint.as_ref());
+        let Some(summary) = self.0.get_mut(&key) else {
+            let (first, traces) = (event, vec![trace]);
+            self.0.insert(key, Summary { first, traces });
+            return;
+        };
+        let (common, context) = (&mut summary.first.context, &event.context);
+        keep_if_equal(&mut common.address, context.address.as_ref());
+        keep_if_equal(&mut common.user_agent, context.user_agent.as_ref());
+        keep_if_equal(
+            &mut common.certificate_fingerprint,
+            context.certificate_fingerprint.as_ref(),
+        );
         summary.traces.push(trace);
     }
 
@@ -60,6 +58,11 @@ impl Summaries {
             .extract_if(.., is_ended)
             .map(|(_, summary)| summary.event())
     }
+}
+
+/// A summary has a field only if all its events have the same value.
+fn keep_if_equal<T: PartialEq>(common: &mut Option<T>, other: Option<&T>) {
+    common.take_if(|own| Some(&*own) != other);
 }
 
 impl Summary {
