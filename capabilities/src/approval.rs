@@ -34,6 +34,13 @@ pub enum CallFacts<'a> {
         /// JSON.
         arguments: &'a str,
     },
+    /// A call of a database.
+    Database {
+        /// `DATABASE/sql`, `DATABASE/redis` or `DATABASE/STATEMENT`.
+        name: &'a str,
+        /// JSON.
+        arguments: &'a str,
+    },
     /// A call of a language model.
     Model {
         /// Its name in the agent's tenant.

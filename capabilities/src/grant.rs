@@ -204,11 +204,10 @@ impl FromStr for Grant {
             }
             action => match (action, over.parse()?) {
                 // `tool acme/files/read` is a misspelt `tool acme#files/read`, and would grant nothing.
-                (Action::Tool | Action::Model | Action::Secret, Pattern::Agent(address))
-                    if address.entity.is_some() =>
-                {
-                    Err(ParseRightError::Pattern)
-                }
+                (
+                    Action::Tool | Action::Model | Action::Secret | Action::Database,
+                    Pattern::Agent(address),
+                ) if address.entity.is_some() => Err(ParseRightError::Pattern),
                 (_, over) => Ok(Self::new(action, over)),
             },
         }

@@ -216,7 +216,12 @@ impl PolicyAction {
             Action::Operate => Some(Self::Operate),
             Action::Trace => Some(Self::Trace),
             Action::Issue => Some(Self::TokenCreate),
-            Action::Kv | Action::Secret | Action::Tool | Action::Http | Action::Model => None,
+            Action::Kv
+            | Action::Secret
+            | Action::Tool
+            | Action::Http
+            | Action::Model
+            | Action::Database => None,
         }
     }
 }
@@ -250,6 +255,8 @@ words! {
         Hook = "hook",
         /// An HTTP server.
         Origin = "origin",
+        /// PostgreSQL or Redis.
+        Database = "database",
     }
 }
 

@@ -35,11 +35,13 @@ pub enum Action {
     Http,
     /// Call a language model.
     Model,
+    /// Call a database.
+    Database,
 }
 
 impl Action {
     /// Every action.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::Send,
         Self::Deploy,
         Self::Read,
@@ -51,6 +53,7 @@ impl Action {
         Self::Issue,
         Self::Http,
         Self::Model,
+        Self::Database,
     ];
 
     /// The name in tokens, policies and traces.
@@ -68,6 +71,7 @@ impl Action {
             Self::Issue => "issue",
             Self::Http => "http",
             Self::Model => "model",
+            Self::Database => "database",
         }
     }
 }
@@ -77,7 +81,7 @@ impl Action {
 pub enum ParseRightError {
     /// Unknown action.
     #[error(
-        "unknown action; expected one of send, deploy, read, operate, kv, secret, tool, trace, issue, http, model"
+        "unknown action; expected one of send, deploy, read, operate, kv, secret, tool, trace, issue, http, model, database"
     )]
     Action,
     /// An invalid name of a key, secret or tool.

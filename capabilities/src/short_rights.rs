@@ -16,8 +16,12 @@ pub fn expand_right(right: &str, tenant: &TenantId) -> String {
         .filter(|own| action != "tool" || own.contains('/') || *own == "*")
         .unwrap_or(name);
     let right = match action {
-        "tool" if !is_whole && !name.contains(['/', '*']) => format!("tool {tenant}#{name}/*"),
-        "tool" | "model" | "secret" if !is_whole => format!("{action} {tenant}#{name}"),
+        "tool" | "database" if !is_whole && !name.contains(['/', '*']) => {
+            format!("{action} {tenant}#{name}/*")
+        }
+        "tool" | "database" | "model" | "secret" if !is_whole => {
+            format!("{action} {tenant}#{name}")
+        }
         _ => right.to_owned(),
     };
     // The node compares and shows rights in their one spelling.
@@ -34,6 +38,9 @@ mod tests {
     fn short_rights_get_the_tenant_of_their_agent() {
         for (typed, right) in [
             ("model small", "model acme#small"),
+            ("database orders", "database acme#orders/*"),
+            ("database acme/orders", "database acme#orders/*"),
+            ("database orders/open", "database acme#orders/open"),
             ("secret api-key", "secret acme#api-key"),
             ("model acme/small", "model acme#small"),
             ("tool acme/files/read", "tool acme#files/read"),

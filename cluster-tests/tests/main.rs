@@ -3,6 +3,7 @@
 mod aws;
 mod bench;
 mod cluster;
+mod database_servers;
 mod failed_counter;
 mod keys;
 mod kill;

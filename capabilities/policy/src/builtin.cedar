@@ -174,7 +174,7 @@ when {
 @id("external-viewer")
 permit (principal, action == Action::"read", resource)
 when {
-  (resource is Secret || resource is Model || resource is Tool || resource is Hook) &&
+  (resource is Secret || resource is Model || resource is Tool || resource is Hook || resource is Database) &&
   (principal in Role::"agent-designer" || principal in Role::"operator" || principal in Role::"viewer" ||
    (principal has agent_designer_of && principal.agent_designer_of.contains(resource.tenant)) ||
    (principal has operator_of && principal.operator_of.contains(resource.tenant)) ||

@@ -106,7 +106,7 @@ impl Directory {
                     let facts = facts.cloned().unwrap_or_default();
                     principal_entity(&uid, kind, Some(&address.tenant), None, &facts)?
                 }
-                Kind::Secret | Kind::Model | Kind::Tool | Kind::Hook => {
+                Kind::Secret | Kind::Model | Kind::Tool | Kind::Hook | Kind::Database => {
                     let tenant = id
                         .split_once('/')
                         .and_then(|(tenant, _)| tenant.parse::<TenantId>().ok());

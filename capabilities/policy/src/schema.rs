@@ -89,6 +89,8 @@ pub enum Kind {
     Hook,
     /// An HTTP server: `Origin::"https://api.example.com"`. Its tenant is the one that calls it.
     Origin,
+    /// PostgreSQL or Redis.
+    Database,
 }
 
 impl Kind {
@@ -113,6 +115,7 @@ impl Kind {
         Self::Tool,
         Self::Hook,
         Self::Origin,
+        Self::Database,
     ];
 
     /// Its name in policies.
@@ -138,6 +141,7 @@ impl Kind {
             Self::Tool => "Tool",
             Self::Hook => "Hook",
             Self::Origin => "Origin",
+            Self::Database => "Database",
         }
     }
 
@@ -168,6 +172,7 @@ impl Kind {
             ResourceId::External(ExternalKind::Tool, ..) => Self::Tool,
             ResourceId::External(ExternalKind::Hook, ..) => Self::Hook,
             ResourceId::External(ExternalKind::Origin, ..) => Self::Origin,
+            ResourceId::External(ExternalKind::Database, ..) => Self::Database,
         }
     }
 
@@ -201,6 +206,7 @@ impl Kind {
                 | Self::Tool
                 | Self::Hook
                 | Self::Origin
+                | Self::Database
         )
     }
 
@@ -222,8 +228,8 @@ impl Kind {
 #[must_use]
 pub const fn resources(action: PolicyAction) -> &'static [Kind] {
     use Kind::{
-        Agent, ApiKey, AuditLog, Certificate, Cluster, Deployment, Group, Hook, Message, Model,
-        Node, Operator, Origin, Policy, Secret, Tenant, Token, Tool,
+        Agent, ApiKey, AuditLog, Certificate, Cluster, Database, Deployment, Group, Hook, Message,
+        Model, Node, Operator, Origin, Policy, Secret, Tenant, Token, Tool,
     };
     match action {
         PolicyAction::Send => &[Agent, Tenant, Operator, ApiKey, Node],
@@ -248,6 +254,7 @@ pub const fn resources(action: PolicyAction) -> &'static [Kind] {
             Model,
             Tool,
             Hook,
+            Database,
         ],
         PolicyAction::Logs => &[Agent, Tenant, Node],
         PolicyAction::Trace => &[Agent, Tenant, Message],
@@ -266,8 +273,8 @@ pub const fn resources(action: PolicyAction) -> &'static [Kind] {
         | PolicyAction::KvWrite
         | PolicyAction::ContentRead
         | PolicyAction::Approve => &[Agent],
-        PolicyAction::Register | PolicyAction::Configure => &[Secret, Model, Tool, Hook],
-        PolicyAction::Execute => &[Secret, Model, Tool],
+        PolicyAction::Register | PolicyAction::Configure => &[Secret, Model, Tool, Hook, Database],
+        PolicyAction::Execute => &[Secret, Model, Tool, Database],
         PolicyAction::SecretRead => &[Secret],
         PolicyAction::Fetch => &[Origin],
         PolicyAction::GroupAdmin => &[Group],

@@ -46,7 +46,12 @@ fn reach(
             Kind::ApiKey => ResourceId::ApiKey("some-key".parse().unwrap()),
             Kind::Deployment => ResourceId::Deployment(address),
             Kind::Message => ResourceId::Message("acme".parse().unwrap(), "msg".into()),
-            Kind::Secret | Kind::Model | Kind::Tool | Kind::Hook | Kind::Origin => {
+            Kind::Secret
+            | Kind::Model
+            | Kind::Tool
+            | Kind::Hook
+            | Kind::Database
+            | Kind::Origin => {
                 let kind = ExternalKind::from_word(&kind.as_str().to_lowercase()).unwrap();
                 ResourceId::External(kind, "acme".parse().unwrap(), "one".into())
             }

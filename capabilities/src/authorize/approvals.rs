@@ -42,6 +42,13 @@ impl Trust {
                 let server = name.split_once('/').map_or(name, |(server, _)| server);
                 (PolicyAction::Execute, external(ExternalKind::Tool, server))
             }
+            CallFacts::Database { name, .. } => {
+                let database = name.split_once('/').map_or(name, |(database, _)| database);
+                (
+                    PolicyAction::Execute,
+                    external(ExternalKind::Database, database),
+                )
+            }
             CallFacts::Model { name } => {
                 (PolicyAction::Execute, external(ExternalKind::Model, name))
             }

@@ -152,6 +152,7 @@ const fn action(action: Action) -> u8 {
         Action::Issue => 9,
         Action::Http => 10,
         Action::Model => 11,
+        Action::Database => 12,
     }
 }
 

@@ -209,7 +209,7 @@ pub struct QuotaFlags {
     /// Maximum CPU time per second, in milliseconds
     #[arg(long, value_name = "MS")]
     pub cpu: Option<u64>,
-    /// Maximum size of its secrets, models, tools and webhooks together; 4 MiB if not set
+    /// Maximum size of its secrets, models, tools, databases and webhooks together; 4 MiB if not set
     #[arg(long, value_name = "BYTES", value_parser = parse_size)]
     pub secret_bytes: Option<u64>,
 }

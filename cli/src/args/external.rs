@@ -83,6 +83,9 @@ pub struct SetSecret {
     /// An entry of the nodes' `tools.commands` that it may be given to; repeatable
     #[arg(long = "command", value_name = "ENTRY", value_delimiter = ',')]
     pub commands: Vec<String>,
+    /// A database to whose server it may be sent as the password, such as postgres://db.example.com; repeatable
+    #[arg(long = "database", value_name = "URL")]
+    pub databases: Vec<String>,
     /// How it is protected [default: confidential]
     #[arg(long, value_name = "LEVEL", ignore_case = true, value_parser = ["public", "internal", "confidential", "restricted"])]
     pub classification: Option<String>,

@@ -6,6 +6,7 @@ mod audit;
 mod backup;
 mod cluster;
 mod console;
+mod database;
 mod deploy;
 mod device;
 mod entity;
@@ -51,6 +52,7 @@ pub use audit::{AuditCommand, EventFilter, VerifyAudit};
 pub use backup::{Backup, Restore};
 pub use cluster::{ClusterCommand, DevCommand, InitCluster, Wait};
 pub use console::{ConsoleCommand, OpenConsole, SetPassword};
+pub use database::{AddDatabase, DatabaseCommand};
 pub use deploy::{Deploy, Develop, Expiry, PlacementFlags, SettingFlags, TypedVariable};
 pub use device::{
     CertCommand, Connect, DeviceCommand, DeviceFlags, Enroll, KeyStoreFlag, Unenroll, network,
@@ -243,6 +245,9 @@ pub enum Command {
     /// Add tools of the Model Context Protocol for agents
     #[command(subcommand)]
     Tool(ToolCommand),
+    /// Add databases of PostgreSQL and Redis for agents
+    #[command(subcommand)]
+    Database(DatabaseCommand),
     /// Add webhooks that send messages to agents
     #[command(subcommand)]
     Hook(HookCommand),

@@ -47,6 +47,7 @@ const CHANGING: &[&str] = &[
     "cluster recover",
     "config reload",
     "context delete",
+    "database add",
     "debug bundle",
     "dev down",
     "enroll-token create",

@@ -187,6 +187,7 @@ async fn dispatch(app: &App, command: Option<Command>) -> Result<Exit, CliError>
         Command::Secret(command) => external::secret::run(app, command).await,
         Command::Model(command) => external::model::run(app, command).await,
         Command::Tool(command) => external::tool::run(app, command).await,
+        Command::Database(command) => external::database::run(app, command).await,
         Command::Hook(command) => external::hook::run(app, command).await,
         Command::Apikey(command) => apikey::run(app, command).await,
         Command::Tenant(command) => tenant::run(app, command).await,

@@ -19,6 +19,8 @@ const LIBRARY_FOLDERS: [&str; 4] = [
 /// `cryptography` verifies ML-DSA certificates from version 50 on.
 const HAS_CRYPTOGRAPHY: &str =
     r#"python3 -c 'import cryptography as c; assert int(c.__version__.split(".")[0]) >= 50'"#;
+/// Debian keeps the server's programs off the path.
+const HAS_POSTGRES: &str = "ls /usr/lib/postgresql/*/bin/initdb || command -v initdb";
 
 /// A tool, a privilege or a feature of the kernel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,7 +41,9 @@ pub enum Need {
     OpenSsl,
     Ping,
     Pkcs11Tool,
+    Postgres,
     Python,
+    Redis,
     Script,
     Setsid,
     SoftHsm,
@@ -97,7 +101,9 @@ impl Need {
             Self::OpenSsl => Program("openssl", "openssl"),
             Self::Ping => Program("ping", "iputils-ping"),
             Self::Pkcs11Tool => Program("pkcs11-tool", "opensc"),
+            Self::Postgres => Software(HAS_POSTGRES, "apt-get install postgresql"),
             Self::Python => Program("python3", "python3"),
+            Self::Redis => Program("redis-server", "redis-server"),
             Self::Script => Program("script", "bsdutils"),
             Self::Setsid => Program("setsid", "util-linux"),
             Self::SoftHsm => Library("softhsm/libsofthsm2.so", "softhsm2"),

@@ -8,7 +8,7 @@
 //! - `policies`: policy documents
 //! - `revocations`: revoked tokens, agents and versions
 //! - `secrets`: sealed secrets, their bindings and grants
-//! - `external`: models, servers of tools and webhooks
+//! - `external`: models, servers of tools, databases and webhooks
 //! - `table`, `rows`: the rows of one kind, and their names
 //! - `index`: the form that decisions are based on
 
@@ -30,8 +30,8 @@ mod table;
 mod tenants;
 
 pub use external::{
-    Budget, HookRow, ModelRow, OAuthClient, Provider, RequestHeaders, Signature, ToolRow,
-    ToolServer, hook_sender, of_tenant,
+    Budget, DatabaseRow, HookRow, ModelRow, OAuthClient, Provider, RequestHeaders, Signature,
+    ToolRow, ToolServer, hook_sender, of_tenant,
 };
 pub use operators::{KeyRow, OperatorRow, RoleGrant};
 pub use policies::PolicyRow;
@@ -74,6 +74,8 @@ pub struct Access {
     pub tools: Table<Address, ToolRow>,
     #[serde(default)]
     pub hooks: Table<Address, HookRow>,
+    #[serde(default)]
+    pub databases: Table<Address, DatabaseRow>,
     /// The groups of each agent that has any.
     #[serde(default)]
     pub groups: Table<Address, BTreeSet<Name>>,
@@ -148,6 +150,7 @@ impl Access {
         add(&mut self.models, &other.models);
         add(&mut self.tools, &other.tools);
         add(&mut self.hooks, &other.hooks);
+        add(&mut self.databases, &other.databases);
         add(&mut self.groups, &other.groups);
     }
 

@@ -113,6 +113,7 @@ pub const ALL: &[&Resource] = &[
     &SECRET,
     &MODEL,
     &TOOL_SERVER,
+    &DATABASE,
     &HOOK,
     &ENROLLMENT_TOKEN,
     &SESSION,
@@ -147,6 +148,7 @@ pub const SECRET: Resource = Resource {
         wide("HEADERS", "headers", Text),
         wide("BODY", "body", Text),
         wide("COMMANDS", "commands", Text),
+        wide("DATABASES", "databases", Text),
         wide("SOURCE", "source", Text),
         wide("KEY", "key", Id),
         wide("SEALED", "sealed_at", Time),
@@ -198,6 +200,30 @@ pub const TOOL_SERVER: Resource = Resource {
         column("COMMAND", "command", Id),
         column("SECRET", "secret", Id).dropped(2),
         column("CHANGED", "changed_at", Time).dropped(1),
+        wide("BY", "changed_by", Id),
+    ],
+};
+
+/// Databases.
+pub const DATABASE: Resource = Resource {
+    noun: "database",
+    singular: "database",
+    list: paths::DATABASES,
+    item: paths::DATABASE,
+    by_tenant: true,
+    verbs: &[List, Delete],
+    summary: &["url"],
+    kind: "Database",
+    plural: "databases",
+    name: own_name,
+    columns: &[
+        column("DATABASE", "name", Id),
+        column("URL", "url", Text),
+        column("READ-ONLY", "read_only", Text),
+        column("STATEMENTS", "statement_names", Text).dropped(3),
+        column("SECRET", "secret", Id).dropped(2),
+        column("CHANGED", "changed_at", Time).dropped(1),
+        wide("COMMANDS", "commands", Text),
         wide("BY", "changed_by", Id),
     ],
 };

@@ -11,6 +11,7 @@ mod audit;
 mod authority;
 mod cluster;
 mod console;
+mod databases;
 mod entities;
 mod external;
 mod keys;
@@ -44,6 +45,7 @@ pub use cluster::{
     ClusterStatus, JoinToken, Member, NewJoinToken, Partition, PartitionCopy, Recovery,
 };
 pub use console::{ConsoleLink, NewConsoleLink, NewPassword, SecondFactor};
+pub use databases::{Database, NamedStatement, NewDatabase};
 pub use entities::{DeletedEntities, Entity, EntitySettings, EntitySubscription};
 pub use external::{
     Hook, HookAccepted, Model, ModelBudget, ModelUse, NewHook, NewModel, NewSecret, NewToolServer,

@@ -101,7 +101,7 @@ impl Traffic {
         self.received.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn add(&self, sent: usize, received: usize) {
+    pub fn add(&self, sent: usize, received: usize) {
         self.sent.fetch_add(sent as u64, Ordering::Relaxed);
         self.received.fetch_add(received as u64, Ordering::Relaxed);
     }
@@ -252,6 +252,29 @@ impl Client {
 
     pub(crate) fn network(&self) -> &Arc<Network> {
         &self.connector.network
+    }
+
+    /// Connects to a server that does not speak HTTP. `egress.proxy` does not apply.
+    ///
+    /// # Errors
+    /// None of its addresses is allowed or can be reached.
+    pub async fn connect(&self, host: &str, port: u16) -> Result<crate::Stream, CallFailure> {
+        self.connector.stream(host, port).await
+    }
+
+    /// Starts TLS on such a connection, and verifies that the server is `host`.
+    ///
+    /// # Errors
+    /// The handshake has failed.
+    pub async fn secure(
+        &self,
+        stream: crate::Stream,
+        host: &str,
+    ) -> Result<crate::Stream, CallFailure> {
+        let secured = self.connector.secure(stream, host).await;
+        secured.map_err(|error| {
+            FailureKind::Unreachable.because(format!("cannot start TLS with `{host}`: {error}"))
+        })
     }
 
     /// Checks the addresses of a server without connecting to it.

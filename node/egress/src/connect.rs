@@ -6,7 +6,6 @@
 use std::{
     io,
     net::{IpAddr, SocketAddr},
-    pin::Pin,
     sync::Arc,
     task::{Context, Poll},
     time::Duration,
@@ -14,11 +13,7 @@ use std::{
 
 use futures_util::future::{BoxFuture, select_ok};
 use http::Uri;
-use hyper::rt::{Read, ReadBufCursor, Write};
-use hyper_util::{
-    client::legacy::connect::{Connected, Connection},
-    rt::TokioIo,
-};
+use hyper_util::rt::TokioIo;
 use rustls::{ClientConfig, pki_types::ServerName};
 use tokio::{
     net::TcpStream,
@@ -33,6 +28,7 @@ use crate::{
     failure::{CallFailure, FailureKind},
     proxy::Proxy,
     resolver::Resolver,
+    stream::{Socket, Stream},
     trust::Trust,
 };
 
@@ -213,10 +209,7 @@ impl Connector {
         ))
     }
 
-    async fn connect(&self, uri: &Uri) -> Result<Socket, CallFailure> {
-        let is_tls = uri.scheme() == Some(&http::uri::Scheme::HTTPS);
-        let host = uri.host().unwrap_or_default();
-        let port = uri.port_u16().unwrap_or(if is_tls { 443 } else { 80 });
+    fn permits(&self) -> Result<[OwnedSemaphorePermit; 2], CallFailure> {
         let permit = |connections: &Arc<Semaphore>, whose: &str| {
             let permit = Arc::clone(connections).try_acquire_owned();
             permit.map_err(|_none| {
@@ -225,10 +218,49 @@ impl Connector {
                 ))
             })
         };
-        let permits = [
+        Ok([
             permit(&self.connections, "tenant")?,
             permit(&self.network.connections, "node")?,
-        ];
+        ])
+    }
+
+    /// A connection without TLS, and never through the proxy.
+    pub(crate) async fn stream(&self, host: &str, port: u16) -> Result<Stream, CallFailure> {
+        let permits = self.permits()?;
+        let failed = |error: io::Error| {
+            FailureKind::Unreachable.because(format!("cannot connect to `{host}:{port}`: {error}"))
+        };
+        let connected = async {
+            first_connection(self.addresses(host, port).await?)
+                .await
+                .map_err(failed)
+        };
+        let tcp = timeout(CONNECT_TIMEOUT, connected)
+            .await
+            .map_err(|late| failed(late.into()))??;
+        tcp.set_nodelay(true).map_err(failed)?;
+        Ok(Stream {
+            transport: Either::Left(tcp),
+            _permits: permits,
+        })
+    }
+
+    /// Starts TLS for a protocol other than HTTP.
+    pub(crate) async fn secure(&self, mut stream: Stream, host: &str) -> io::Result<Stream> {
+        if let Either::Left(tcp) = stream.transport {
+            let mut config = ClientConfig::clone(self.network.tls().await?.config());
+            // PostgreSQL 17 refuses a client that offers only other protocols.
+            config.alpn_protocols.clear();
+            stream.transport = Either::Right(handshake(Arc::new(config).into(), host, tcp).await?);
+        }
+        Ok(stream)
+    }
+
+    async fn connect(&self, uri: &Uri) -> Result<Socket, CallFailure> {
+        let is_tls = uri.scheme() == Some(&http::uri::Scheme::HTTPS);
+        let host = uri.host().unwrap_or_default();
+        let port = uri.port_u16().unwrap_or(if is_tls { 443 } else { 80 });
+        let permits = self.permits()?;
         let (addresses, proxy) = self.route(host, port, is_tls).await?;
         let way = proxy.map_or("", |_| " through `egress.proxy`");
         let failed = |error: io::Error| {
@@ -240,25 +272,33 @@ impl Connector {
         if let Some(proxy) = proxy {
             proxy.tunnel(&mut tcp, host, port).await.map_err(failed)?;
         }
-        let stream = if is_tls {
-            let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
-            let name = name.map_err(io::Error::other).map_err(failed)?;
+        let transport = if is_tls {
             let connector = self.network.tls().await.map_err(failed)?;
-            Either::Right(Box::new(
-                connector
-                    .connect(name, tcp)
-                    .await
-                    .map_err(explained)
-                    .map_err(failed)?,
-            ))
+            Either::Right(handshake(connector, host, tcp).await.map_err(failed)?)
         } else {
             Either::Left(tcp)
         };
         Ok(Socket {
-            stream: TokioIo::new(stream),
-            _permits: permits,
+            stream: TokioIo::new(Stream {
+                transport,
+                _permits: permits,
+            }),
         })
     }
+}
+
+async fn handshake(
+    connector: TlsConnector,
+    host: &str,
+    tcp: TcpStream,
+) -> io::Result<Box<TlsStream<TcpStream>>> {
+    let name =
+        ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).map_err(io::Error::other)?;
+    connector
+        .connect(name, tcp)
+        .await
+        .map(Box::new)
+        .map_err(explained)
 }
 
 /// Names the remedy for the usual failures of TLS.
@@ -331,50 +371,5 @@ impl tower::Service<Uri> for Connector {
                 )))
             })
         })
-    }
-}
-
-/// A connection, which counts towards the limits while it is open.
-pub(crate) struct Socket {
-    stream: TokioIo<Either<TcpStream, Box<TlsStream<TcpStream>>>>,
-    _permits: [OwnedSemaphorePermit; 2],
-}
-
-impl Connection for Socket {
-    fn connected(&self) -> Connected {
-        match self.stream.inner() {
-            Either::Right(tls) if tls.get_ref().1.alpn_protocol() == Some(b"h2") => {
-                Connected::new().negotiated_h2()
-            }
-            Either::Left(_) | Either::Right(_) => Connected::new(),
-        }
-    }
-}
-
-impl Read for Socket {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        buffer: ReadBufCursor<'_>,
-    ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(context, buffer)
-    }
-}
-
-impl Write for Socket {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(context, bytes)
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(context)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(context)
     }
 }

@@ -12,6 +12,7 @@
 //! |---|---|
 //! | `addresses` | which addresses are not public (pure) |
 //! | `resolver`, `proxy`, `trust` | names, tunnels and CAs, for `connect` |
+//! | `stream` | an open connection, also for other protocols |
 //! | `headers` | an operator's headers for a model or a server of tools (pure) |
 //! | `placeholder`, `inject` | placeholders of secrets, and their replacement (pure) |
 //! | `mask` | removes values of secrets from responses (pure) |
@@ -33,6 +34,7 @@ pub mod models;
 mod placeholder;
 mod proxy;
 mod resolver;
+mod stream;
 #[cfg(test)]
 mod testing;
 pub mod tools;
@@ -49,4 +51,5 @@ pub use inject::Place;
 pub use mask::{Masker, SecretValue};
 pub use placeholder::Placeholder;
 pub use proxy::Proxy;
+pub use stream::Stream;
 pub use trust::Trust;

@@ -21,7 +21,7 @@ use crate::{
 
 /// The largest step: 2 MiB and one part, which can end with a message of 64 MiB.
 const STEP_BYTES_MAX: usize = 72 << 20;
-const RESTORED_ACCESS: &str = "operators, tenants, policies, revocations, and any secrets, models, tools and webhooks of a backup";
+const RESTORED_ACCESS: &str = "operators, tenants, policies, revocations, and any secrets, models, tools, databases and webhooks of a backup";
 
 pub(crate) async fn take_backup(call: &Call) -> Answer<Response> {
     let node = call.node()?;

@@ -32,7 +32,7 @@
 //!   runs .................. runs, promises and approvals
 //!   cards ................. what callers learn about agents
 //!   protocols ............. OpenAI's API, MCP and A2A, as requests of this API
-//!   external .............. secrets, models, tools and webhooks
+//!   external .............. secrets, models, tools, databases and webhooks
 //!   remote ................ enrolment tokens, sessions and groups of remote agents
 //!   websocket ............. messages of a session, for browsers
 //!   kv ......... keys that agents store

@@ -82,7 +82,7 @@ pub(super) async fn check_returning(
     for grant in &returning {
         let is_external = matches!(
             grant.action,
-            Action::Http | Action::Model | Action::Tool | Action::Secret
+            Action::Http | Action::Model | Action::Tool | Action::Secret | Action::Database
         );
         if is_external {
             check_grant(context, caller, &agent.tenant, grant).await?;
@@ -127,6 +127,11 @@ fn covered_actions(access: &Access, grant: &Grant) -> Vec<RequestedAction> {
             ExternalKind::Tool,
             PolicyAction::Execute,
             access.tools.keys().collect(),
+        ),
+        Action::Database => (
+            ExternalKind::Database,
+            PolicyAction::Execute,
+            access.databases.keys().collect(),
         ),
         Action::Secret => (
             ExternalKind::Secret,
@@ -178,6 +183,7 @@ fn external_action(grant: &Grant, own: &TenantId) -> Option<RequestedAction> {
         Action::Http => (ExternalKind::Origin, PolicyAction::Fetch),
         Action::Model => (ExternalKind::Model, PolicyAction::Execute),
         Action::Tool => (ExternalKind::Tool, PolicyAction::Execute),
+        Action::Database => (ExternalKind::Database, PolicyAction::Execute),
         Action::Secret => (ExternalKind::Secret, PolicyAction::SecretRead),
         _ => return None,
     };
@@ -189,10 +195,10 @@ fn external_action(grant: &Grant, own: &TenantId) -> Option<RequestedAction> {
         Pattern::Things(tenant, prefix) => (tenant, format!("{}*", prefix.as_str())),
         _ => return None,
     };
-    // Policies know a server of tools, and not its tools.
+    // Policies know a server of tools or a database, and not its tools or statements.
     let name = name
         .split_once('/')
-        .filter(|_| kind == ExternalKind::Tool)
+        .filter(|_| matches!(kind, ExternalKind::Tool | ExternalKind::Database))
         .map_or(name.as_str(), |(server, _)| server);
     // SECURITY: a pattern also covers names that do not exist yet, so it needs the permission to add any.
     let action = if action == PolicyAction::Execute && name.ends_with('*') {

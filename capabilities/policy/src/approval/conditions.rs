@@ -19,10 +19,13 @@ use crate::{
 
 /// The attributes of the context that only approval rules have, each with the resources whose calls have it.
 pub(super) const FACTS: [(&str, &[Kind]); 4] = [
-    ("tool", &[Kind::Tool]),
+    ("tool", &[Kind::Tool, Kind::Database]),
     ("method", &[Kind::Origin]),
     ("path", &[Kind::Origin]),
-    ("arguments", &[Kind::Tool, Kind::Origin, Kind::Agent]),
+    (
+        "arguments",
+        &[Kind::Tool, Kind::Database, Kind::Origin, Kind::Agent],
+    ),
 ];
 
 /// The type that a rule expects of an argument.

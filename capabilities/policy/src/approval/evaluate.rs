@@ -117,7 +117,7 @@ impl Call<'_> {
                     attributes.push(("path", text(target.path.to_ascii_lowercase())));
                 }
             }
-            CallFacts::Tool { name, .. } => {
+            CallFacts::Tool { name, .. } | CallFacts::Database { name, .. } => {
                 if let Some((_server, tool)) = name.split_once('/') {
                     attributes.push(("tool", text(tool.to_owned())));
                 }
@@ -130,7 +130,9 @@ impl Call<'_> {
     fn json(&self) -> &[u8] {
         match self.facts {
             CallFacts::Http { body, .. } => body,
-            CallFacts::Tool { arguments, .. } => arguments.as_bytes(),
+            CallFacts::Tool { arguments, .. } | CallFacts::Database { arguments, .. } => {
+                arguments.as_bytes()
+            }
             CallFacts::Message { content, .. } => content,
             CallFacts::Model { .. } => &[],
         }

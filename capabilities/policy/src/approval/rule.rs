@@ -20,9 +20,10 @@ use crate::{
 };
 
 /// The requests of agents that can be held.
-const CALLS: [(PolicyAction, Kind); 4] = [
+const CALLS: [(PolicyAction, Kind); 5] = [
     (PolicyAction::Execute, Kind::Tool),
     (PolicyAction::Execute, Kind::Model),
+    (PolicyAction::Execute, Kind::Database),
     (PolicyAction::Fetch, Kind::Origin),
     (PolicyAction::Send, Kind::Agent),
 ];
@@ -134,7 +135,7 @@ fn held_kinds(policy: &Template) -> Result<Vec<Kind>, String> {
     calls.retain(|(action, kind)| may_apply(policy, Kind::Agent, *action, *kind));
     let is_held = |one: &EntityUID| calls.iter().any(|(action, _)| one.eid == action.as_str());
     if named.is_empty() || !named.iter().all(is_held) {
-        let message = "only calls of agents can be held: name `execute` on a Tool or Model, `fetch` on an Origin, or `send` on an Agent";
+        let message = "only calls of agents can be held: name `execute` on a Tool, Model or Database, `fetch` on an Origin, or `send` on an Agent";
         return Err(message.to_owned());
     }
     Ok(calls.into_iter().map(|(_, kind)| kind).collect())

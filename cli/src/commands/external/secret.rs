@@ -73,7 +73,8 @@ fn report(app: &App, secret: &Secret, done: &str) -> Result<Exit, CliError> {
 async fn set(app: &App, args: SetSecret) -> Result<Exit, CliError> {
     let client = app.client()?;
     let name = plain::name_in_tenant(&client, &SECRET, &args.name)?;
-    let is_rebound = !(args.hosts.is_empty() && args.commands.is_empty());
+    let is_rebound =
+        !(args.hosts.is_empty() && args.commands.is_empty() && args.databases.is_empty());
     let given = |texts: Vec<String>| {
         (!texts.is_empty()).then(|| texts.into_iter().filter(|text| !text.is_empty()).collect())
     };
@@ -88,6 +89,7 @@ async fn set(app: &App, args: SetSecret) -> Result<Exit, CliError> {
         headers: given(args.headers),
         body: args.body,
         commands: given(args.commands),
+        databases: given(args.databases),
     };
     let secret: Secret = client
         .call(request(Method::PUT, paths::SECRET, &name).json(&new)?)
@@ -95,6 +97,7 @@ async fn set(app: &App, args: SetSecret) -> Result<Exit, CliError> {
     let places: Vec<String> = secret
         .hosts
         .iter()
+        .chain(&secret.databases)
         .cloned()
         .chain(
             secret
@@ -118,7 +121,7 @@ async fn set(app: &App, args: SetSecret) -> Result<Exit, CliError> {
     )?;
     if is_rebound && !secret.used_by.is_empty() {
         app.terminal.hint(&format!(
-            "  the former hosts or commands are replaced; check that these have theirs: {}",
+            "  the former hosts, databases or commands are replaced; check that these have theirs: {}",
             secret.used_by.join(", ")
         ));
     }

@@ -1,4 +1,4 @@
-//! Output of secrets, models, tools and webhooks.
+//! Output of secrets, models, tools, databases and webhooks.
 
 use caxton_api::resources;
 
@@ -12,6 +12,9 @@ pub const MODEL: Shape = Shape::of(&resources::MODEL);
 
 /// Servers of tools.
 pub const TOOL_SERVER: Shape = Shape::of(&resources::TOOL_SERVER);
+
+/// Databases.
+pub const DATABASE: Shape = Shape::of(&resources::DATABASE);
 
 /// Webhooks.
 pub const HOOK: Shape = Shape::of(&resources::HOOK);

@@ -19,6 +19,7 @@ use serde_json::{Value, json};
 
 use self::walk::{Walk, step};
 use crate::{
+    database_servers::DatabaseServer,
     node::{
         binary,
         calls::script,
@@ -37,11 +38,16 @@ const AGENT: [&str; 2] = ["acme", "one"];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_change_needs_its_action_and_has_a_dry_run_and_an_audit_event() -> Result<()> {
+    caxton_testing::needs!(Redis, OpenSsl);
     let (mut home, server) = (Home::new(binary())?, Server::start().await?);
     let config = home.path().join("node.yaml");
     std::fs::write(&config, SETTINGS)?;
     home.set("CAXTON_CONFIG", config.display().to_string());
-    home.set("CAXTON_EGRESS_ALLOW_PRIVATE", server.address.to_string());
+    let redis = DatabaseServer::redis().await?;
+    home.set(
+        "CAXTON_EGRESS_ALLOW_PRIVATE",
+        format!("{},{}", server.address, redis.address),
+    );
     home.set("CAXTON_REMOTE_LISTEN", "127.0.0.1:0");
     let nodes = three_nodes(&home)?;
     let owner = home.client()?;
@@ -67,6 +73,11 @@ async fn every_change_needs_its_action_and_has_a_dry_run_and_an_audit_event() ->
     Box::pin(dead_letters(&mut walk, &home, &operator)).await?;
     Box::pin(runs(&mut walk, &home)).await?;
     Box::pin(external(&mut walk, &server, &operator)).await?;
+    let database = json!({"url": format!("redis://{}", redis.address)});
+    walk.change(step("set_database", &["acme", "cache"]).json(&database))
+        .await?;
+    walk.change(step("delete_database", &["acme", "cache"]))
+        .await?;
     Box::pin(operators(&mut walk, &home)).await?;
     Box::pin(incidents(&mut walk)).await?;
     Box::pin(devices(&mut walk, &nodes[0])).await?;

@@ -18,12 +18,13 @@ use serde_json::Value;
 use crate::node::permissions::callers::call;
 
 /// Lists that change only by a request.
-const LISTS: [&str; 13] = [
+const LISTS: [&str; 14] = [
     paths::OPERATORS,
     paths::TENANTS,
     paths::POLICIES,
     paths::SECRETS,
     paths::MODELS,
+    paths::DATABASES,
     paths::HOOKS,
     paths::GROUPS,
     paths::ENROLLMENT_TOKENS,

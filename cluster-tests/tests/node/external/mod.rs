@@ -5,6 +5,7 @@ mod aws_secrets;
 mod canaries;
 mod cancellation;
 mod commands;
+mod databases;
 mod hooks;
 mod http;
 mod keys;

@@ -32,7 +32,11 @@ pub(super) fn with_job(site: Site) -> Result<Site> {
 }
 
 /// The reply to a run, which is started unless its key is known.
-async fn result(operator: &Operator, request: &SendMessage, key: &str) -> Result<String> {
+pub(super) async fn result(
+    operator: &Operator,
+    request: &SendMessage,
+    key: &str,
+) -> Result<String> {
     let request = SendMessage {
         wait_ms: Some(60_000),
         ..request.clone()
@@ -145,7 +149,7 @@ impl Site {
     }
 
     /// Starts a run that fails, and returns the kind of its dead letter.
-    async fn fault_of(&self, request: &SendMessage, key: &str) -> Result<String> {
+    pub(super) async fn fault_of(&self, request: &SendMessage, key: &str) -> Result<String> {
         self.operator.send(request, Some(key)).await?;
         self.fault().await
     }

@@ -15,7 +15,7 @@ const BYTES_MAX: i64 = 184 << 20;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Sizes {
     all: i64,
-    /// Of secrets, models, tools and webhooks.
+    /// Of secrets, models, tools, databases and webhooks.
     tenants: BTreeMap<String, i64>,
 }
 
@@ -92,7 +92,7 @@ impl<'a> Room<'a> {
             let max = next.secret_bytes_max(tenant);
             if *growth > 0 && used.unsigned_abs() > max {
                 return Err(ChangeError::Invalid(format!(
-                    "the secrets, models, tools and webhooks of tenant `{tenant}` would exceed its quota of {}: delete some, or \
+                    "the secrets, models, tools, databases and webhooks of tenant `{tenant}` would exceed its quota of {}: delete some, or \
                      raise it with `caxton tenant quota {tenant} --secret-bytes SIZE`",
                     caxton_config::show_bytes(max)
                 )));

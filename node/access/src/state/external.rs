@@ -1,4 +1,4 @@
-//! Models, servers of tools and webhooks.
+//! Models, servers of tools, databases and webhooks.
 //!
 //! Their names are `TENANT/NAME`, in the form of an agent's address.
 
@@ -14,6 +14,8 @@ use super::{Access, ChangeError, ChangeRecord, Table, bounded};
 const HOOKS_MAX: usize = 8_192;
 /// Servers of tools of one tenant: each can be a process on each node.
 const TOOL_SERVERS_MAX: usize = 32;
+/// Databases of one tenant: each has connections on each node.
+const DATABASES_MAX: usize = 32;
 /// How the name of a webhook's sender begins.
 const SENDER_PREFIX: &str = "hook-";
 
@@ -126,6 +128,15 @@ pub struct ToolRow {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+pub struct DatabaseRow {
+    pub settings: caxton_databases::Settings,
+    /// It has the password.
+    pub secret: Option<Name>,
+    pub changed: ChangeRecord,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct HookRow {
     /// The receiver, in the same tenant.
     pub agent: Name,
@@ -163,12 +174,23 @@ pub fn of_tenant<'a, R>(
     rows.take_while(move |(name, _)| name.tenant == *tenant)
 }
 
+/// Programs call the statements of a database as `NAME/STATEMENT`, as they call tools.
+fn shared_name(kind: &'static str, name: &Address) -> ChangeError {
+    ChangeError::Exists {
+        kind,
+        name: name.to_string(),
+    }
+}
+
 impl Access {
     /// Creates or replaces a server of tools.
     ///
     /// # Errors
     /// A limit is reached.
     pub fn set_tool(&mut self, name: &Address, row: ToolRow) -> Result<(), ChangeError> {
+        if self.databases.contains_key(name) {
+            return Err(shared_name("database", name));
+        }
         if !self.tools.contains_key(name)
             && of_tenant(&self.tools, &name.tenant).count() >= TOOL_SERVERS_MAX
         {
@@ -178,6 +200,25 @@ impl Access {
             });
         }
         self.tools.insert(name.clone(), row);
+        Ok(())
+    }
+
+    /// Creates or replaces a database.
+    ///
+    /// # Errors
+    /// A server of tools has its name, or a limit is reached.
+    pub fn set_database(&mut self, name: &Address, row: DatabaseRow) -> Result<(), ChangeError> {
+        if self.tools.contains_key(name) {
+            return Err(shared_name("server of tools", name));
+        }
+        if !self.databases.contains_key(name) {
+            bounded(
+                of_tenant(&self.databases, &name.tenant).count(),
+                "databases in a tenant",
+                DATABASES_MAX,
+            )?;
+        }
+        self.databases.insert(name.clone(), row);
         Ok(())
     }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use caxton_capabilities::{Address, Name, UnknownWord, WebOrigin, vocabulary};
+use caxton_databases::Location;
 use caxton_keys::secrets::Sealed;
 use serde::{Deserialize, Serialize};
 
@@ -35,6 +36,9 @@ pub struct Binding {
     pub body: bool,
     /// Entries of `tools.commands`.
     pub commands: BTreeSet<Name>,
+    /// Servers of databases, as `Location::server` spells them.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub databases: BTreeSet<String>,
 }
 
 impl Binding {
@@ -102,8 +106,9 @@ impl SecretRow {
             headers,
             body,
             commands,
+            databases,
         } = &self.binding;
-        serde_json::json!([
+        let mut context = serde_json::json!([
             "caxton secret 1",
             name,
             self.classification,
@@ -111,9 +116,12 @@ impl SecretRow {
             headers,
             body,
             commands
-        ])
-        .to_string()
-        .into_bytes()
+        ]);
+        // The values of 0.1 were sealed without this item.
+        if let Some(items) = context.as_array_mut().filter(|_| !databases.is_empty()) {
+            items.push(serde_json::json!(databases));
+        }
+        context.to_string().into_bytes()
     }
 
     fn check(&self) -> Result<(), ChangeError> {
@@ -121,6 +129,16 @@ impl SecretRow {
         if class >= Classification::Confidential && self.agents.contains(ALL_AGENTS) {
             return Err(ChangeError::Invalid(format!(
                 "a {class} secret is granted only to named agents; an internal one can be granted to all"
+            )));
+        }
+        let plain = self
+            .binding
+            .databases
+            .iter()
+            .find(|server| !Location::has_tls(server));
+        if let Some(server) = plain.filter(|_| class == Classification::Restricted) {
+            return Err(ChangeError::Invalid(format!(
+                "a restricted secret is sent only with TLS, not to `{server}`"
             )));
         }
         let is_loose = |host: &&WebOrigin| !host.is_tls() || host.is_pattern();
@@ -210,7 +228,7 @@ impl Access {
             .ok_or_else(|| unknown("grant", format!("{name} to {agent}")))
     }
 
-    /// The models, tools and webhooks that use a secret, each as `KIND NAME`.
+    /// The models, tools, databases and webhooks that use a secret, each as `KIND NAME`.
     pub fn users_of(&self, secret: &Address) -> Vec<String> {
         let models = of_tenant(&self.models, &secret.tenant)
             .map(|(name, row)| ("model", name, row.secret.as_ref()));
@@ -218,7 +236,9 @@ impl Access {
             .map(|(name, row)| ("tool", name, row.secret.as_ref()));
         let hooks = of_tenant(&self.hooks, &secret.tenant)
             .map(|(name, row)| ("hook", name, Some(&row.secret)));
-        let all = models.chain(tools).chain(hooks);
+        let databases = of_tenant(&self.databases, &secret.tenant)
+            .map(|(name, row)| ("database", name, row.secret.as_ref()));
+        let all = models.chain(tools).chain(databases).chain(hooks);
         let users = all.filter(|(_, _, used)| *used == Some(&secret.agent));
         users
             .map(|(kind, name, _)| format!("{kind} {}", name.agent))

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::{Access, ChangeError, ChangeRecord, RoleGrant, Table, bounded, of_tenant, unknown};
 
 const TENANTS_MAX: usize = 100_000;
-/// The quota of secrets, models, tools and webhooks, and its default. A secret with an API key has some 600 bytes.
+/// The quota of secrets, models, tools, databases and webhooks, and its default. A secret with an API key has some 600 bytes.
 const SECRET_BYTES: (&str, u64) = ("secret_bytes", 4 << 20);
 /// Resources of a tenant that a quota can limit.
 const QUOTAS: [&str; 7] = [
@@ -100,7 +100,7 @@ impl Access {
         }
     }
 
-    /// Blocks a tenant for good, and deletes its secrets, models, tools and webhooks. [`Self::end_deletion`] follows when the
+    /// Blocks a tenant for good, and deletes its secrets, models, tools, databases and webhooks. [`Self::end_deletion`] follows when the
     /// nodes have erased its data.
     pub fn begin_deletion(
         &mut self,
@@ -160,10 +160,11 @@ impl Access {
         delete(&mut self.models, tenant);
         delete(&mut self.tools, tenant);
         delete(&mut self.hooks, tenant);
+        delete(&mut self.databases, tenant);
         delete(&mut self.groups, tenant);
     }
 
-    /// The bytes that the secrets, models, tools and webhooks of a tenant may have.
+    /// The bytes that the secrets, models, tools, databases and webhooks of a tenant may have.
     pub(crate) fn secret_bytes_max(&self, tenant: &str) -> u64 {
         let row = tenant
             .parse::<TenantId>()

@@ -212,7 +212,7 @@ fn access() -> Vec<Operation> {
             .status(409, READ_ONLY)
             .status(422, OUT_OF_BOUNDS),
         delete("delete_tenant", TENANT)
-            .doc("Deletes a tenant with its agents, messages, dead letters, secrets, models, tools and webhooks.\n\n\
+            .doc("Deletes a tenant with its agents, messages, dead letters, secrets, models, tools, databases and webhooks.\n\n\
                  It is blocked at once, and has the state `deleting` until every member has erased its data.")
             .needs(ClusterAdmin, Target::Cluster)
             .changes(&[ResourceDeleted])

@@ -1,4 +1,4 @@
-//! Operations on secrets, models, tools and webhooks.
+//! Operations on secrets, models, tools, databases and webhooks.
 
 #![expect(missing_docs, reason = "the rows describe the paths")]
 
@@ -15,8 +15,8 @@ use super::{
 use crate::{
     queries::RowsQuery,
     types::{
-        Hook, HookAccepted, Model, NewHook, NewModel, NewSecret, NewToolServer, Secret,
-        SecretRotation, ToolApproval, ToolServer,
+        Database, Hook, HookAccepted, Model, NewDatabase, NewHook, NewModel, NewSecret,
+        NewToolServer, Secret, SecretRotation, ToolApproval, ToolServer,
     },
 };
 
@@ -29,6 +29,8 @@ pub const MODEL: &str = "/api/v1/tenants/{tenant}/models/{model}";
 pub const TOOLS: &str = "/api/v1/tools";
 pub const TOOL: &str = "/api/v1/tenants/{tenant}/tools/{tool}";
 pub const TOOL_APPROVE: &str = "/api/v1/tenants/{tenant}/tools/{tool}/approve";
+pub const DATABASES: &str = "/api/v1/databases";
+pub const DATABASE: &str = "/api/v1/tenants/{tenant}/databases/{database}";
 pub const HOOKS: &str = "/api/v1/hooks";
 pub const HOOK: &str = "/api/v1/tenants/{tenant}/hooks/{hook}";
 pub const HOOK_DELIVERY: &str = "/api/v1/hooks/{hook}";
@@ -38,6 +40,7 @@ pub(super) fn sections() -> Vec<Vec<Operation>> {
         section("secrets", secrets()),
         section("models", models()),
         section("tools", tools()),
+        section("databases", databases()),
         section("hooks", hooks()),
     ]
 }
@@ -67,7 +70,7 @@ fn secrets() -> Vec<Operation> {
             .json::<Secret>(200, "The secret")
             .status(409, CHANGED),
         delete("delete_secret", SECRET)
-            .doc("Deletes a secret. Agents, models, tools and webhooks cannot use it from now on.")
+            .doc("Deletes a secret. Agents, models, tools, databases and webhooks cannot use it from now on.")
             .needs(Configure, Target::External(ExternalKind::Secret))
             .changes(&[ResourceDeleted])
             .at(Responder::Leader)
@@ -192,6 +195,43 @@ fn tools() -> Vec<Operation> {
             .timeout(Timeout::Work)
             .body::<ToolApproval>()
             .json::<ToolServer>(200, "The server")
+            .status(409, CHANGED),
+    ]
+}
+
+fn databases() -> Vec<Operation> {
+    vec![
+        get("list_databases", DATABASES)
+            .doc("Lists the databases that the caller may see. No server is asked.")
+            .access(Access::Filtered(Read))
+            .query::<RowsQuery>()
+            .page::<Database>("A page of databases, by name"),
+        get("get_database", DATABASE)
+            .doc("Shows a database. For a caller who may `execute` it, the node also logs in to its server.")
+            .needs(Read, Target::External(ExternalKind::Database))
+            .records(&[ResourceRead])
+            .timeout(Timeout::Work)
+            .json::<Database>(200, "The database"),
+        put("set_database", DATABASE)
+            .doc(
+                "Adds a database for agents, or changes its settings.\n\n\
+                 The node logs in, has the server check the named statements, and creates the table \
+                 `caxton_calls` in a database of PostgreSQL that is not read-only.",
+            )
+            .access(Access::OneOf(&[Register, Configure]))
+            .changes(&[ResourceCreated, ResourceUpdated])
+            .at(Responder::Leader)
+            .timeout(Timeout::Work)
+            .body::<NewDatabase>()
+            .json::<Database>(200, "The database")
+            .status(409, CHANGED),
+        delete("delete_database", DATABASE)
+            .doc("Removes a database from the cluster. Its server and its data stay as they are.")
+            .needs(Configure, Target::External(ExternalKind::Database))
+            .changes(&[ResourceDeleted])
+            .at(Responder::Leader)
+            .limit(LimitClass::Emergency)
+            .status(204, "The database was removed")
             .status(409, CHANGED),
     ]
 }

@@ -1,4 +1,4 @@
-//! Secrets, models, tools and webhooks.
+//! Secrets, models, tools, databases and webhooks.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -50,9 +50,12 @@ pub struct Secret {
     pub body: bool,
     /// The commands of tools that it may be given to.
     pub commands: Vec<String>,
+    /// The servers of databases that it may be sent to.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub databases: Vec<String>,
     /// The agents that it is granted to; `*` for all of the tenant.
     pub agents: Vec<String>,
-    /// The models, tools and webhooks that use it.
+    /// The models, tools, databases and webhooks that use it.
     pub used_by: Vec<String>,
     /// When its value was set.
     pub set_at: String,
@@ -105,6 +108,9 @@ pub struct NewSecret {
     /// Entries of `tools.commands`; at first none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commands: Option<Vec<String>>,
+    /// URLs of databases, to whose servers it may be sent as a password; at first none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub databases: Option<Vec<String>>,
 }
 
 /// The next value of a secret. Without one only its data key is replaced.
@@ -415,11 +421,11 @@ pub struct HookAccepted {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct TracedCall {
-    /// `http`, `model`, `tool` or `secret`.
+    /// `http`, `model`, `tool`, `database` or `secret`.
     pub kind: String,
     /// Method and URL without its query, or the name.
     pub target: String,
-    /// The status of HTTP, `ok`, `cancelled`, or the kind of the error.
+    /// The status of HTTP, `ok`, `cancelled`, `refused` by a database, or the kind of the error.
     pub outcome: String,
     /// When it began, from the start of the trace.
     pub started_us: u64,

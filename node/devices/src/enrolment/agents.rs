@@ -24,10 +24,15 @@ fn entity_terms() -> EntityTerms {
     }
 }
 
-/// An agent that may call a model or a tool has a journal.
+/// An agent that may call a model, a tool or a database has a journal.
 fn limits_for(rights: &[String]) -> BTreeMap<String, u64> {
     let mut grants = rights.iter().filter_map(|text| text.parse::<Grant>().ok());
-    let makes_calls = grants.any(|grant| matches!(grant.action, Action::Model | Action::Tool));
+    let makes_calls = grants.any(|grant| {
+        matches!(
+            grant.action,
+            Action::Model | Action::Tool | Action::Database
+        )
+    });
     BTreeMap::from_iter(makes_calls.then(|| ("journal_bytes".to_owned(), JOURNAL_BYTES)))
 }
 

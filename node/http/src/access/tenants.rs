@@ -96,6 +96,7 @@ pub(crate) async fn delete_tenant(call: &Call) -> Answer<Plan<'_>> {
         (of_tenant(&access.secrets, &tenant).count(), "secret"),
         (of_tenant(&access.models, &tenant).count(), "model"),
         (of_tenant(&access.tools, &tenant).count(), "tool server"),
+        (of_tenant(&access.databases, &tenant).count(), "database"),
         (of_tenant(&access.hooks, &tenant).count(), "webhook"),
     ];
     if external.iter().all(|(count, _)| *count == 0) {

@@ -1,4 +1,4 @@
-//! What the routes of secrets, models, tools and webhooks share: their paths, permissions, lists and changes.
+//! What the routes of secrets, models, tools, databases and webhooks share: their paths, permissions, lists and changes.
 
 use std::collections::BTreeMap;
 

@@ -82,6 +82,7 @@ pub(super) fn shape(node: &App, access: &Access, name: &Address, row: &SecretRow
             .iter()
             .map(ToString::to_string)
             .collect(),
+        databases: row.binding.databases.iter().cloned().collect(),
         agents: row.agents.iter().cloned().collect(),
         used_by: access.users_of(name),
         set_at: rfc3339_ms(row.set.at_ms),
@@ -191,6 +192,13 @@ fn host(text: &str) -> Answer<WebOrigin> {
     Ok(origin)
 }
 
+fn database_server(text: &str) -> Answer<String> {
+    let url = text.parse::<caxton_databases::Location>();
+    Ok(url
+        .map_err(|reason| Failure::invalid(format!("databases: {reason}")))?
+        .server())
+}
+
 fn header(text: &str) -> Answer<String> {
     let name = text.parse::<HeaderName>().ok().filter(|_| text.len() <= 64);
     name.map(|name| name.to_string())
@@ -266,6 +274,12 @@ pub(crate) async fn set_secret(call: &Call) -> Answer<Plan<'_>> {
     replace(&mut binding.commands, "commands", new.commands, |text| {
         name("command", text)
     })?;
+    replace(
+        &mut binding.databases,
+        "databases",
+        new.databases,
+        database_server,
+    )?;
     binding.body = new.body.unwrap_or(binding.body);
     let mut row = SecretRow {
         version: before.map_or(1, |row| row.version + 1),

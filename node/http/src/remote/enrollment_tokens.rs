@@ -169,9 +169,12 @@ where
 fn refuse_other_rights(texts: &[String]) -> Answer<()> {
     for text in texts {
         let action = name::<Grant>("right", text)?.action;
-        if !matches!(action, Action::Send | Action::Model | Action::Tool) {
+        if !matches!(
+            action,
+            Action::Send | Action::Model | Action::Tool | Action::Database
+        ) {
             return Err(Failure::invalid(format!(
-                "right `{}`: a remote agent can only have rights to `send`, `model` and `tool`",
+                "right `{}`: a remote agent can only have rights to `send`, `model`, `tool` and `database`",
                 shown(text)
             )));
         }

@@ -128,10 +128,16 @@ impl Archive {
         self.restore(&self.agents(), false, &mut |_piece| Ok(Vec::new()))
     }
 
-    /// Leaves its secrets, models, tools and webhooks out of a restore.
+    /// Leaves its secrets, models, tools, databases and webhooks out of a restore.
     pub fn omit_external(&mut self) {
         if let Ok(mut access) = Access::decode(&self.access) {
-            (access.secrets, access.models, access.tools, access.hooks) = Default::default();
+            (
+                access.secrets,
+                access.models,
+                access.tools,
+                access.databases,
+                access.hooks,
+            ) = Default::default();
             self.access = access.encode();
         }
     }

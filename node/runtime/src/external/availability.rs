@@ -63,7 +63,10 @@ impl External {
                 .filter(|(_, row)| row.secret.as_ref() == Some(secret));
             let mut tools = of_tenant(&access.tools, &agent.tenant)
                 .filter(|(_, row)| row.secret.as_ref() == Some(secret));
+            let mut databases = of_tenant(&access.databases, &agent.tenant)
+                .filter(|(_, row)| row.secret.as_ref() == Some(secret));
             models.any(|(name, _)| has_right(Action::Model, name))
+                || databases.any(|(name, _)| has_right(Action::Database, name))
                 || tools.any(|(name, _)| has_right(Action::Tool, name))
         };
         let failed = self.failed_secrets().get(&*agent.without_entity()).cloned();

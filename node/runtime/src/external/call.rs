@@ -297,6 +297,9 @@ impl Call<'_> {
                 ExternalCall::Embed(model, texts, dimensions) => {
                     Box::pin(self.embed_texts(&model, &texts, dimensions)).await
                 }
+                ExternalCall::Tool(name, arguments) if self.record.is_of_database() => {
+                    Box::pin(self.call_database(&name, &arguments)).await
+                }
                 ExternalCall::Tool(name, arguments) => {
                     Box::pin(self.call_tool(&name, &arguments)).await
                 }
@@ -357,7 +360,7 @@ impl Call<'_> {
             .to_string()
     }
 
-    /// A secret, model or server of tools of the agent's tenant.
+    /// A secret, model, database or server of tools of the agent's tenant.
     pub(super) fn named(&self, kind: ExternalKind, name: &str) -> Result<Address, CallFailure> {
         let name: Name = name.parse().map_err(|error| {
             FailureKind::Invalid.because(format!("invalid name of a {kind}: {error}"))

@@ -9,6 +9,7 @@
 //!     retries               when it is repeated
 //!     authorize, secrets    its rights, and the secrets that it uses; both write audit events
 //!     http, models, tools   what each kind adds; `caxton_egress` speaks their protocols
+//!     databases             the same for PostgreSQL and Redis, with their pools
 //!     libraries             HTTP requests of providers' libraries, which are calls of models
 //!     prompts               the same calls through the contract's own interface
 //!   record       its hop in the trace, and its metrics
@@ -26,6 +27,7 @@ mod availability;
 mod aws_secrets;
 mod budgets;
 mod call;
+mod databases;
 mod http;
 mod journaled;
 mod libraries;

@@ -154,11 +154,14 @@ impl OpenCalls {
         }
         self.issued += 1;
         let target = match &call {
-            // Its parallel calls arrive in any order, and must not exchange their idempotency keys.
-            Work::External(_) if caller.is_remote => Digest(
-                call.request(&caller)
-                    .map_or([0; 32], |request| request.digest),
-            ),
+            // The parallel calls of a device arrive in any order, and must not exchange their idempotency keys. A repeated reaction
+            // reads its own earlier writes from a database, and may skip some: another write must not get the key of such a one.
+            Work::External(external) if caller.is_remote || caller.calls_database(external) => {
+                Digest(
+                    call.request(&caller)
+                        .map_or([0; 32], |request| request.digest),
+                )
+            }
             Work::External(call) => target(call),
             Work::Ask(request, _) => CallRequest::digest_of_call(&caller.handled, request),
             Work::Send(_) | Work::Sleep(_) | Work::Promise(_) => Digest([0; 32]),

@@ -23,6 +23,7 @@ use super::{call::Caller, libraries::library_request};
 /// Characters of a target in a trace.
 const TARGET_CHARS_MAX: usize = 200;
 const HTTP: &str = "http";
+const DATABASE: &str = "database";
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, EncodeLabelSet)]
 struct KindLabels {
@@ -81,7 +82,7 @@ impl Measures {
         } = self.clone();
         registry.register(
             "caxton_external_calls",
-            "Calls of HTTP servers, models and tools, and readings of secrets",
+            "Calls of HTTP servers, models, tools and databases, and readings of secrets",
             calls,
         );
         registry.register_with_unit(
@@ -132,6 +133,7 @@ impl<'a> Record<'a> {
                 ("model", prompt.model.as_str())
             }
             ExternalCall::Embed(model, ..) => ("model", model.as_str()),
+            ExternalCall::Tool(name, _) if caller.calls_database(call) => (DATABASE, name.as_str()),
             ExternalCall::Tool(name, _) => ("tool", name.as_str()),
             ExternalCall::ListTools => ("tool", "(list)"),
             ExternalCall::Secret(name) => ("secret", name.as_str()),
@@ -159,6 +161,20 @@ impl<'a> Record<'a> {
             .filter(|letter| !letter.is_control())
             .take(TARGET_CHARS_MAX)
             .collect();
+    }
+
+    pub(super) fn is_of_database(&self) -> bool {
+        self.kind == DATABASE
+    }
+
+    /// The database has refused the call. Its message is not logged, because it can quote values.
+    pub(super) fn set_refused(&self, code: &str) {
+        let mut details = self.details();
+        details.outcome = Some("refused");
+        self.caller.log(&format!(
+            "{} {}: refused with the code {code}",
+            self.kind, details.target
+        ));
     }
 
     pub(super) fn set_status(&self, status: u16) {
@@ -191,7 +207,9 @@ impl<'a> Record<'a> {
 
     pub(super) fn end(self, failure: Option<&CallFailure>) {
         let mut details = self.details();
-        details.outcome = Some(failure.map_or("ok", |failure| failure.kind.as_str()));
+        details
+            .outcome
+            .get_or_insert(failure.map_or("ok", |failure| failure.kind.as_str()));
         if let Some(failure) = failure {
             self.caller.log(&format!(
                 "{} {}: {}: {failure}",

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use caxton_access::{
     service::InForce,
-    state::{Classification, SecretRow},
+    state::{Binding, Classification, SecretRow},
 };
-use caxton_audit::{Ending, EventType};
+use caxton_audit::{Ending, Event, EventType};
 use caxton_capabilities::{Action, Address, AgentId, ExternalKind, Name, PolicyAction};
 use caxton_egress::{CallFailure, FailureKind, Masker, Placeholder, SecretValue};
 use caxton_sandbox::{AgentError, ExternalEvent};
@@ -49,22 +49,36 @@ impl Call<'_> {
             EventType::AuthorizationAllow,
             (action, ExternalKind::Secret, name.agent.as_str()),
         );
-        let (event, audit) = (event.ended(Ending::Success, &words), &self.service.audit);
         let is_grave =
             action == PolicyAction::SecretRead || row.classification == Classification::Restricted;
+        self.audit_use(
+            event.ended(Ending::Success, &words),
+            is_grave,
+            &format!("secret `{name}`"),
+        )
+        .await?;
+        self.record.add_secret(&name.agent);
+        Ok(value)
+    }
+
+    /// Records the use of a secret or a database. A grave one is on disk when this returns.
+    pub(super) async fn audit_use(
+        &self,
+        event: Event,
+        is_grave: bool,
+        used: &str,
+    ) -> Result<(), CallFailure> {
         let recorded = if is_grave || self.service.audits_before {
-            audit.record(event).await
+            self.service.audit.record(event).await
         } else {
-            audit.record_message(event).await
+            self.service.audit.record_message(event).await
         };
         // SECURITY: a use that cannot be audited is refused.
         recorded.map_err(|error| {
-            let reason = format!("the use of secret `{name}` cannot be audited: {error}");
+            let reason = format!("the use of {used} cannot be audited: {error}");
             self.note_outage(&reason);
             FailureKind::Busy.because(reason)
-        })?;
-        self.record.add_secret(&name.agent);
-        Ok(value)
+        })
     }
 
     /// The row of a secret that was granted to the agent.
@@ -123,6 +137,34 @@ impl Call<'_> {
 }
 
 impl External {
+    /// The secret with which an operator's request logs in to a server, and its masker.
+    pub(super) async fn for_inspection(
+        &self,
+        secret: Option<(&Address, &SecretRow)>,
+        is_bound: impl Fn(&Binding) -> bool,
+    ) -> Result<(Option<Arc<SecretValue>>, Masker), CallFailure> {
+        let mut masker = Masker::default();
+        let Some((name, row)) = secret else {
+            return Ok((None, masker));
+        };
+        if !is_bound(&row.binding) {
+            return Err(
+                FailureKind::Denied.because(format!("secret `{name}` is not bound to this server"))
+            );
+        }
+        let unavailable = |error| {
+            FailureKind::NotFound.because(format!(
+                "node `{}` cannot use secret `{name}`: {error}",
+                self.node
+            ))
+        };
+        let value = self
+            .value(name, row, &mut masker)
+            .await
+            .map_err(unavailable)?;
+        Ok((Some(value), masker))
+    }
+
     /// The placeholder of a secret for an agent that it was granted to.
     pub(crate) fn placeholder(
         &self,

@@ -28,7 +28,9 @@ use tokio::{
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use super::{aws_secrets::AwsSecrets, record::Measures, sessions::Sessions, values::Values};
+use super::{
+    aws_secrets::AwsSecrets, databases::Pools, record::Measures, sessions::Sessions, values::Values,
+};
 
 /// Open files that the process asks for at most: programs that it starts may walk through all numbers.
 const FILES_MAX: u64 = 1 << 20;
@@ -202,6 +204,7 @@ pub struct External {
     /// Alive while a reaction of the partition has made an external call.
     calling: Mutex<HashMap<PartitionId, Weak<()>>>,
     pub(super) sessions: Sessions,
+    pub(super) pools: Pools,
     pub(super) commands: BTreeMap<Name, ToolCommand>,
     pub(super) launcher: Launcher,
     pub(super) rotate_after: Duration,
@@ -258,6 +261,7 @@ impl External {
             failed_secrets: Mutex::default(),
             calling: Mutex::default(),
             sessions: Sessions::default(),
+            pools: Pools::default(),
             commands: config.tool_commands.clone(),
             // Not its path, which names another version after an upgrade of the package.
             launcher: Launcher {

@@ -312,24 +312,10 @@ impl External {
         row: &ToolRow,
         secret: Option<(&Address, &SecretRow)>,
     ) -> Result<Listing, CallFailure> {
-        let (_places, mut masker, mut value) = (self.admit(tenant)?, Masker::default(), None);
-        if let Some((name, secret)) = secret {
-            if !is_bound(&secret.binding, row) {
-                return Err(FailureKind::Denied
-                    .because(format!("secret `{name}` is not bound to this server")));
-            }
-            let unavailable = |error| {
-                FailureKind::NotFound.because(format!(
-                    "node `{}` cannot use secret `{name}`: {error}",
-                    self.node
-                ))
-            };
-            value = Some(
-                self.value(name, secret, &mut masker)
-                    .await
-                    .map_err(unavailable)?,
-            );
-        }
+        let _places = self.admit(tenant)?;
+        let (value, masker) = self
+            .for_inspection(secret, |binding| is_bound(binding, row))
+            .await?;
         let listing = self.open(tenant, row, value.as_deref(), masker).await?;
         let checked = tokio::task::spawn_blocking(|| listing.without_defects()).await;
         checked

@@ -150,7 +150,9 @@ impl Call<'_> {
         let lists: Vec<_> = servers
             .map(|(name, row)| self.tools_of(&in_force, name, row))
             .collect();
-        let tools = join_all(lists).await.concat();
+        let mut tools = join_all(lists).await.concat();
+        tools.extend(self.statements(&in_force));
+        tools.sort_by(|one, other| one.name.cmp(&other.name));
         let bytes: usize = tools
             .iter()
             .map(|tool| tool.name.len() + tool.description.len() + tool.input_schema.len())

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::service::External;
 
-/// The longest time between two rounds, while the cluster has secrets or tools.
+/// The longest time between two rounds, while the cluster has secrets, tools or databases.
 const ROUND_MAX: Duration = Duration::from_secs(15);
 /// The pause before a provider that was down at the start is asked again.
 const IDENTIFY_AGAIN: Duration = Duration::from_secs(5);
@@ -56,6 +56,7 @@ impl External {
             let access = Arc::clone(&changes.borrow_and_update().access);
             self.values.retain(&access);
             self.sessions.retain(&access);
+            self.pools.retain(&access);
             let round = ROUND_MAX.min(self.rotate_after / 4);
             // Not at each change, because it reads all secrets.
             if matches!(*self.control.role().borrow(), Role::Leader { .. })
@@ -64,7 +65,8 @@ impl External {
                 let is_done = self.reseal(&access).await;
                 searched = is_done.then(Instant::now);
             }
-            let is_unused = access.secrets.is_empty() && access.tools.is_empty();
+            let is_unused =
+                access.secrets.is_empty() && access.tools.is_empty() && access.databases.is_empty();
             let pause = if is_unused { Duration::MAX } else { round };
             if let Ok(Err(_ended)) = timeout(pause, changes.changed()).await {
                 return;
