@@ -12,7 +12,7 @@ case ${1:-} in
   test)
     for tests in test.c test_external.c test_tasks.c; do
       "${CC:-cc}" -std=c11 -g -Wall -Wextra -Werror -fsanitize=address,undefined -fno-sanitize-recover=all \
-        "$tests" caxton.c http.c models.c tasks.c tools.c fake/*.c -o "$work/test"
+        "$tests" caxton.c databases.c http.c models.c tasks.c tools.c fake/*.c -o "$work/test"
       "$work/test"
     done ;;
   imports)

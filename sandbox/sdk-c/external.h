@@ -73,6 +73,34 @@ const caxton_tool_t *caxton_tools(void);
 // run.
 const caxton_tool_result_t *caxton_call_tool(const char *name, const char *arguments);
 
+// The databases of PostgreSQL and Redis that an operator has added need the right `database NAME`. If a repeated
+// reaction makes the same write again, it gets the first result. If the server refuses a call, the error is `failed`,
+// and its reason starts with the server's code: `23505: …`.
+typedef struct {
+  const char *sql;               // With the parameters `$1`, `$2` and so on.
+  const char *const *parameters; // As text; NULL is null.
+  size_t parameters_len;
+  bool has_expected_rows; // The transaction is rolled back unless it returns or changes `expected_rows` rows.
+  uint32_t expected_rows;
+} caxton_statement_t;
+
+typedef struct {
+  const char *const *rows; // JSON objects, for `caxton_column`.
+  size_t rows_len;
+  uint64_t count; // The rows that the statement has returned or changed.
+} caxton_rows_t;
+
+const caxton_rows_t *caxton_query(const char *database, caxton_statement_t statement);
+// Commits all statements or none, and returns a result for each.
+const caxton_rows_t *caxton_transaction(const char *database, const caxton_statement_t *statements, size_t len);
+// Runs the named statement `DATABASE/STATEMENT` with a JSON object.
+const caxton_rows_t *caxton_call_statement(const char *name, const char *arguments);
+// A text as it is, and any other value as JSON. NULL if the value is null, or the row has no such column.
+const char *caxton_column(const char *row, const char *name);
+// Sends a command to Redis: its words, and then NULL. Returns the reply in the form of `caxton_column`, so it is also
+// NULL for a missing value.
+const char *caxton_command(const char *database, const char *const *words);
+
 // In the order of the contract.
 typedef enum { CAXTON_SYSTEM, CAXTON_USER, CAXTON_ASSISTANT, CAXTON_TOOL } caxton_role_t;
 

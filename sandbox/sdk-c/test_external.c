@@ -122,6 +122,32 @@ static fake_tool_result_t complains(const char *arguments) {
 
 static fake_tool_result_t returns_arguments(const char *json) { return (fake_tool_result_t){.result.json = json}; }
 
+static const char *two_results(const char *arguments) {
+  assert(!strcmp(arguments, "{\"statements\":[{\"sql\":\"A\",\"parameters\":[\"'\\\"\\n\\u0001\",null]},"
+                            "{\"sql\":\"B\",\"parameters\":[],\"expect_rows\":3}]}"));
+  return "{\"results\":[{\"rows\":[{\"a\\\"b\":\"x\\ny\",\"n\":7,\"none\":null},{\"n\":[1,2]}],\"count\":2},"
+         "{\"rows\":[],\"count\":3}]}";
+}
+
+static const char *wrong_type(const char *arguments) {
+  return strstr(arguments, "INCR") ? "WRONGTYPE: not a number" : "{\"results\":[\"v\"]}";
+}
+
+static void statements_have_rows_and_a_refusal_has_its_code(void) {
+  fake_on_database("shop/sql", two_results);
+  fake_on_database("cache/redis", wrong_type);
+  assert(caxton_tools()->name == NULL);
+  caxton_statement_t both[] = {{.sql = "A", .parameters = (const char *[]){"'\"\n\1", NULL}, .parameters_len = 2},
+                               {.sql = "B", .has_expected_rows = true, .expected_rows = 3}};
+  const caxton_rows_t *found = caxton_transaction("shop", both, 2);
+  assert(found[0].rows_len == 2 && found[1].rows_len == 0 && found[1].count == 3);
+  assert(!strcmp(caxton_column(found->rows[0], "a\"b"), "x\ny") && !strcmp(caxton_column(found->rows[0], "n"), "7"));
+  assert(!caxton_column(found->rows[0], "none") && !strcmp(caxton_column(found->rows[1], "n"), "[1,2]"));
+  assert(!strcmp(caxton_command("cache", (const char *[]){"GET", "k", NULL}), "v"));
+  assert(!caxton_command("cache", (const char *[]){"INCR", "k", NULL}));
+  assert(!strcmp(caxton_take_call_error()->reason, "WRONGTYPE: not a number"));
+}
+
 static void registered_tools_are_listed_and_called_and_others_are_denied(void) {
   assert(!caxton_tools()[0].name && fails(caxton_call_tool("a/x", "{}"), "denied"));
   fake_on_tool((caxton_tool_t){.name = "b/y"}, complains);
@@ -252,6 +278,7 @@ int main(void) {
       value_is_masked_in_the_responses_of_its_hosts,
       placeholder_survives_a_rotation_and_the_raw_value_needs_a_right,
       registered_tools_are_listed_and_called_and_others_are_denied,
+      statements_have_rows_and_a_refusal_has_its_code,
       only_text_blocks_are_joined_and_escapes_are_decoded,
       completions_follow_their_script_and_prompts_are_recorded,
       options_apply_to_one_prompt_and_a_text_has_a_vector,

@@ -1,3 +1,4 @@
+export * from './databases.js';
 export * from './external.js';
 export * as tasks from './tasks.js';
 

@@ -12,6 +12,7 @@
 // - src/program.js: how a message reaches the agent's function, and a migration its `migrate`.
 // - src/host.js: what a node offers to a program.
 // - src/http.js, src/tools.js, src/models.js: HTTP requests, tools and language models.
+// - src/databases.js: PostgreSQL and Redis.
 // - src/tasks.js: calls in parallel, sleeps and promises.
 // - src/loop.js: the event loop of a reaction.
 // - src/web/: `fetch`, timers and other globals of the web platform.
@@ -20,6 +21,7 @@
 // - src/component.js, src/engine/: the node that runs a compiled program. fake/ replaces it in tests.
 // - build.js, bundle.js, lower.js: the command `caxton-build`, which compiles an agent.
 
+export { Database, DatabaseError } from './src/databases.js';
 export { CallError, Denied, Failed, FetchError, Invalid, ModelError, NotFound, Quota } from './src/errors.js';
 export { ask, authority, deleteEntity, env, find, kv, send } from './src/host.js';
 export { after, at, cancelTimer, timers } from './src/host.js';

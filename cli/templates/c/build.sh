@@ -10,7 +10,7 @@ if [ "${1:-}" = test ]; then
   command -v "${CC:-cc}" >/dev/null || { echo "build.sh: ${CC:-cc} is missing. Run: apt-get install gcc" >&2; exit 1; }
   mkdir -p build
   "${CC:-cc}" -std=c11 -g -Wall -Wextra -Werror=format-security -fsanitize=address,undefined -fno-sanitize-recover=all \
-    test.c handler.c sdk/caxton.c sdk/http.c sdk/models.c sdk/tasks.c sdk/tools.c sdk/fake/*.c -o build/test
+    test.c handler.c sdk/caxton.c sdk/databases.c sdk/http.c sdk/models.c sdk/tasks.c sdk/tools.c sdk/fake/*.c -o build/test
   exec build/test
 fi
 

@@ -46,6 +46,9 @@ typedef struct {
 
 // Lists a tool and serves its calls. Arguments are not checked against the schema.
 void fake_on_tool(caxton_tool_t tool, fake_tool_result_t (*handler)(const char *arguments));
+// Serves `DATABASE/sql`, `DATABASE/redis` or `DATABASE/STATEMENT`. The handler receives the JSON of a call. It returns
+// that of the result, such as `{"results": [{"rows": [], "count": 1}]}`, or a refusal as `CODE: TEXT`.
+void fake_on_database(const char *name, const char *(*handler)(const char *arguments));
 size_t fake_called_tools_len(void);
 const fake_called_tool_t *fake_called_tool(size_t index);
 

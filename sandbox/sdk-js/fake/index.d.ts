@@ -10,6 +10,7 @@ import type {
   Outgoing,
   Performative,
   Program,
+  QueryResult,
   Received,
   Returned,
   Timer,
@@ -63,6 +64,9 @@ export type FetchResponder = ScriptedResponse | FetchError | ((request: HttpRequ
 
 /** A text, or the fields of a result. `text` is one text block, unless `content` is given. */
 export type ScriptedResult = string | Partial<ToolResult>;
+
+/** The rows of a statement, the number of those that it has changed, or both. */
+export type ScriptedRows = object[] | number | QueryResult;
 
 /** An error is one of the contract, such as `Failed`. A function receives the parsed arguments. */
 export type ToolResponder = ScriptedResult | Error | ((values: any) => ScriptedResult | Error);
@@ -186,6 +190,12 @@ export class Node {
   ): void;
   /** Scripts the tool `SERVER/TOOL`; any other is `Denied`. Of the schema, only `required` is enforced. */
   onTool(name: string, responder: ToolResponder, options?: Partial<Omit<Tool, 'name'>>): void;
+  /** Scripts a database with a function of each statement and its parameters. It can throw `DatabaseError`. */
+  onSql(database: string, responder: (sql: string, parameters: any[]) => ScriptedRows): void;
+  /** Scripts the named statement `DATABASE/STATEMENT` with a function of its arguments. */
+  onStatement(name: string, responder: (values: any) => ScriptedRows): void;
+  /** Scripts a database with a function of each command's words. */
+  onRedis(database: string, responder: (words: any[]) => unknown): void;
   /** Scripts a model; any other is `denied`. The responders answer in order, and the last one repeats. */
   onPrompt(model: string, ...responders: PromptResponder[]): void;
   /** Gives a model a vector for each text. */

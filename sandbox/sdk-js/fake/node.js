@@ -17,6 +17,7 @@ import { Models } from './models.js';
 import { Reaction } from './reaction.js';
 import { Secrets } from './secrets.js';
 import { TIMERS_MAX, Timers } from './timers.js';
+import { redisTool, sqlTool, statementTool } from './databases.js';
 import { Tools } from './tools.js';
 import { Topics } from './topics.js';
 
@@ -141,6 +142,21 @@ export class Node {
   /** @type {import('./index.js').Node['onTool']} */
   onTool(name, responder, options) {
     this.#outside.tools.add(name, responder, options);
+  }
+
+  /** @type {import('./index.js').Node['onSql']} */
+  onSql(database, responder) {
+    this.#outside.tools.addUnlisted(`${database}/sql`, sqlTool(responder));
+  }
+
+  /** @type {import('./index.js').Node['onStatement']} */
+  onStatement(name, responder) {
+    this.#outside.tools.add(name, statementTool(responder));
+  }
+
+  /** @type {import('./index.js').Node['onRedis']} */
+  onRedis(database, responder) {
+    this.#outside.tools.addUnlisted(`${database}/redis`, redisTool(responder));
   }
 
   /** @type {import('./index.js').Node['onPrompt']} */

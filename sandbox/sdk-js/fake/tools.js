@@ -13,6 +13,8 @@ export class Tools {
   calls = [];
   /** @type {Map<string, { tool: import('../src/tools.js').RawTool, respond: (values: any) => ScriptedResult }>} */
   #tools = new Map();
+  /** @type {Set<string>} */
+  #unlisted = new Set();
 
   /** @type {import('./index.js').Node['onTool']} */
   add(name, responder, options = {}) {
@@ -21,15 +23,23 @@ export class Tools {
     this.#tools.set(name, { tool, respond: script([responder]) });
   }
 
+  /** @param {string} name @param {import('./index.js').ToolResponder} responder */
+  addUnlisted(name, responder) {
+    this.add(name, responder);
+    this.#unlisted.add(name);
+  }
+
   list() {
-    return [...this.#tools.values()].map(({ tool }) => tool).sort((left, right) => compare(left.name, right.name));
+    const listed = [...this.#tools.values()].filter(({ tool }) => !this.#unlisted.has(tool.name));
+    return listed.map(({ tool }) => tool).sort((left, right) => compare(left.name, right.name));
   }
 
   /** @param {string} name @param {string} json */
   call(name, json) {
     this.calls.push({ name, arguments: objectIn(json) ?? json });
     const found = this.#tools.get(name);
-    if (!found) throw new Denied(`tool \`${name}\` is not scripted; \`node.onTool\` adds it`);
+    const adder = name.endsWith('/sql') ? 'onSql' : name.endsWith('/redis') ? 'onRedis' : 'onTool';
+    if (!found) throw new Denied(`tool \`${name}\` is not scripted; \`node.${adder}\` adds it`);
     const values = objectIn(json);
     if (!values) throw new Invalid('arguments: expected a JSON object');
     /** @type {{ required?: string[] }} */

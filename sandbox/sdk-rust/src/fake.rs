@@ -18,6 +18,7 @@ mod authority;
 #[cfg(feature = "calls")]
 mod calls;
 mod clock;
+mod databases;
 mod entities;
 mod external;
 mod http;

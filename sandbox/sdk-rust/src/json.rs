@@ -113,3 +113,9 @@ pub(crate) fn quote(text: &str) -> String {
     }
     quoted + "\""
 }
+
+impl<'a> Json<'a> {
+    pub(crate) fn source(self) -> &'a str {
+        self.0
+    }
+}

@@ -371,6 +371,8 @@ impl Outgoing {
 #[cfg(feature = "tasks")]
 pub mod tasks;
 
+pub mod databases;
+
 #[cfg(test)]
 mod tests {
     use super::*;

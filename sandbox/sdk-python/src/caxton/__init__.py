@@ -14,7 +14,7 @@ program's memory may be discarded between two messages: store durable state in `
 - `errors`: the errors of the contract.
 - `program`: `agent`, and how a message reaches the decorated function, and a migration its `migrate`.
 - `host`: what a node offers to a program (`kv`, `send`, `find`, `ask`, timers, topics, secrets).
-- `http`, `mcp`, `models`: HTTP requests, tools and language models.
+- `http`, `mcp`, `models`, `databases`: HTTP requests, tools, language models, PostgreSQL and Redis.
 - `tasks`: calls in parallel, sleeps and promises.
 - `event_loop`, `libraries`: `asyncio`, HTTP libraries and files in a program.
 - `logs`: the agent's log.
@@ -25,6 +25,7 @@ program's memory may be discarded between two messages: store durable state in `
 from os import environ as env
 
 from . import authority, tasks
+from .databases import Database, DatabaseError, QueryResult, Statement
 from .errors import CallError, Denied, Error, Failed, FetchError, Invalid, ModelError, NotFound, Quota
 from .host import (
     Timer,
@@ -61,6 +62,8 @@ __all__ = [
     "HEALTH_CONTENT_TYPE",
     "CallError",
     "Completion",
+    "Database",
+    "DatabaseError",
     "Delivery",
     "Denied",
     "Error",
@@ -73,8 +76,10 @@ __all__ = [
     "NotFound",
     "Outgoing",
     "Performative",
+    "QueryResult",
     "Quota",
     "Response",
+    "Statement",
     "Stream",
     "Timer",
     "Tool",

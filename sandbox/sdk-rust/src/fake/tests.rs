@@ -3,6 +3,7 @@ use crate::sub_conversation;
 
 #[cfg(feature = "calls")]
 mod calls;
+mod databases;
 mod entities;
 mod http;
 mod migration;

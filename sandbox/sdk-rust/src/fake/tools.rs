@@ -12,6 +12,7 @@ type Run = Handler<str, Result<ToolResult, Error>>;
 pub(super) struct Tools {
     by_name: BTreeMap<String, (Tool, Run)>,
     called: Vec<(String, String)>,
+    pub(super) unlisted: Vec<String>,
 }
 
 impl Node {
@@ -52,7 +53,10 @@ impl Node {
 
 impl Tools {
     pub(super) fn list(&self) -> Vec<Tool> {
-        let tools = self.by_name.values();
+        let tools = self
+            .by_name
+            .values()
+            .filter(|(tool, _)| !self.unlisted.contains(&tool.name));
         tools.map(|(tool, _)| tool.clone()).collect()
     }
 }

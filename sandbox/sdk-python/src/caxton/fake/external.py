@@ -9,6 +9,7 @@ from ..http import Request, Response
 from ..mcp import Tool
 from ..messages import Message, Outgoing, to_bytes
 from ..models import Completion, Prompt
+from .databases import Rows, redis_tool, sql_tool, statement_tool
 from .http import FetchResponder, Servers
 from .limits import MESSAGE_BYTES_MAX, check_content_type, check_limit
 from .models import Models, PromptResponder
@@ -70,6 +71,18 @@ class Outside:
         """Scripts the tool `SERVER/TOOL`; any other is `Denied`. Of the schema, only `required` is enforced."""
         tool = Tool(name, description) if input_schema is None else Tool(name, description, input_schema)
         self._tools.add(tool, responder)
+
+    def on_sql(self, database: str, responder: Callable[[str, list[Any]], Rows]) -> None:
+        """Scripts a database with a function of each statement and its parameters. It can raise `DatabaseError`."""
+        self._tools.add(Tool(f"{database}/sql"), sql_tool(responder), is_listed=False)
+
+    def on_statement(self, name: str, responder: Callable[[dict[str, Any]], Rows]) -> None:
+        """Scripts the named statement `DATABASE/STATEMENT` with a function of its arguments."""
+        self._tools.add(Tool(name), statement_tool(responder))
+
+    def on_redis(self, database: str, responder: Callable[[list[Any]], object]) -> None:
+        """Scripts a database with a function of each command's words."""
+        self._tools.add(Tool(f"{database}/redis"), redis_tool(responder), is_listed=False)
 
     def on_prompt(self, model: str, *responders: PromptResponder) -> None:
         """Scripts a model; any other is `denied`. The responders answer in order, and the last one repeats."""

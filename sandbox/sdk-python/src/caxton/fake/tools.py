@@ -28,20 +28,24 @@ class Tools:
     def __init__(self) -> None:
         self.calls: list[tuple[str, _Arguments | str]] = []
         self._tools: dict[str, tuple[Tool, Script[_Arguments, _Answer]]] = {}
+        self._unlisted: set[str] = set()
 
-    def add(self, tool: Tool, responder: ToolResponder) -> None:
+    def add(self, tool: Tool, responder: ToolResponder, *, is_listed: bool = True) -> None:
         if not all(tool.name.partition("/")):
             raise ValueError(f"tool `{tool.name}`: expected `SERVER/TOOL`")
         self._tools[tool.name] = (tool, Script[_Arguments, _Answer]([responder]))
+        if not is_listed:
+            self._unlisted.add(tool.name)
 
     def listed(self) -> list[Tool]:
-        return [deepcopy(self._tools[name][0]) for name in sorted(self._tools)]
+        return [deepcopy(self._tools[name][0]) for name in sorted(self._tools.keys() - self._unlisted)]
 
     def call(self, name: str, text: str) -> str:
         arguments = _object_in(text)
         self.calls.append((name, text if arguments is None else deepcopy(arguments)))
         if name not in self._tools:
-            raise Denied(f"tool `{name}` is not scripted; `node.on_tool` adds it")
+            adder = {"sql": "on_sql", "redis": "on_redis"}.get(name.partition("/")[2], "on_tool")
+            raise Denied(f"tool `{name}` is not scripted; `node.{adder}` adds it")
         if arguments is None:
             raise Invalid("arguments: expected a JSON object")
         tool, script = self._tools[name]

@@ -1,0 +1,91 @@
+// The tenant's databases, which the node serves as tools. databases.d.ts describes them.
+
+import { Failed } from './errors.js';
+import { withOnly } from './text.js';
+import { callTool } from './tools.js';
+
+/** @typedef {import('../databases.js').Word} Word */
+
+const DIGITS = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/';
+
+export class DatabaseError extends Failed {
+  /** @param {string} code @param {string} [reason] */
+  constructor(code, reason = '') {
+    super(`${reason} (${code})`);
+    this.code = code;
+    this.reason = reason;
+  }
+}
+
+/** JSON would turn these into `null`, or fail. @param {string} _name @param {unknown} value */
+function asParameter(_name, value) {
+  if (typeof value === 'bigint' || (typeof value === 'number' && !Number.isFinite(value))) return String(value);
+  if (!(value instanceof Uint8Array)) return value;
+  return `\\x${Array.from(value, (byte) => byte.toString(16).padStart(2, '0')).join('')}`;
+}
+
+/** A word or a reply of Redis as JSON. The engine has `btoa` only with the web's globals. @param {unknown} value @returns {unknown} */
+export function encoded(value) {
+  if (Array.isArray(value)) return value.map(encoded);
+  if (!(value instanceof Uint8Array)) return value;
+  let base64 = '';
+  for (let at = 0; at < value.length; at += 3) {
+    const bits = (value[at] << 16) | ((value[at + 1] ?? 0) << 8) | (value[at + 2] ?? 0);
+    for (let digit = 0; digit < 4; digit++) {
+      base64 += at + digit > value.length ? '=' : DIGITS[(bits >> (18 - 6 * digit)) & 63];
+    }
+  }
+  return { base64 };
+}
+
+/** The reverse of `encoded`. @param {any} value @returns {any} */
+export function decoded(value) {
+  if (Array.isArray(value)) return value.map(decoded);
+  if (typeof value?.base64 !== 'string') return value;
+  const text = value.base64.replace(/=+$/, '');
+  return Uint8Array.from({ length: (text.length * 3) >> 2 }, (_, at) => {
+    const digit = at + Math.floor(at / 3);
+    return ((DIGITS.indexOf(text[digit]) << 6) | DIGITS.indexOf(text[digit + 1])) >> (4 - 2 * (at % 3));
+  });
+}
+
+/** @param {import('../databases.js').Statement} statement */
+function sent(statement) {
+  const { sql, parameters = [], expectRows } = withOnly(['sql', 'parameters', 'expectRows'], statement, 'field');
+  if (parameters.includes(/** @type {any} */ (undefined))) throw new TypeError('a parameter is undefined: pass null');
+  return { sql, parameters, expect_rows: expectRows };
+}
+
+export class Database {
+  /** @param {string} name */
+  constructor(name) {
+    this.name = name;
+  }
+
+  /** @param {string} sql @param {import('../databases.js').Parameter[]} parameters */
+  query(sql, ...parameters) {
+    return this.transaction({ sql, parameters })[0];
+  }
+
+  /** @param {import('../databases.js').Statement[]} statements */
+  transaction(...statements) {
+    return this.call('sql', { statements: statements.map(sent) }).results;
+  }
+
+  /** @param {string} statement @param {object} [values] @returns {any} */
+  call(statement, values = {}) {
+    const { isError, structured, text } = callTool(`${this.name}/${statement}`, JSON.stringify(values, asParameter));
+    if (isError) throw new DatabaseError(/** @type {any} */ (structured).code, text);
+    return structured;
+  }
+
+  /** @param {Word[]} words */
+  command(...words) {
+    return this.commands(words)[0];
+  }
+
+  /** @param {Word[][]} commands */
+  commands(...commands) {
+    return decoded(this.call('redis', { commands: encoded(commands) }).results);
+  }
+}

@@ -1,0 +1,53 @@
+// Databases on the fake node.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+
+import { Database, tools } from 'caxton';
+import { Node, message } from 'caxton/fake';
+
+const shop = new Database('shop');
+
+/** The value of a function that runs in a reaction. @template T @param {Node} node @param {() => T} run */
+function inReaction(node, run) {
+  /** @type {T[]} */
+  const values = [];
+  node.deliver(() => void values.push(run()), message());
+  return values[0];
+}
+
+test('parameters reach the database as values', () => {
+  const node = new Node();
+  node.onSql('shop', (sql, parameters) => [{ sql, parameters }]);
+  const given = ["';--", null, Uint8Array.of(0, 255), new Date(0), 2n ** 60n, NaN, [1, 2], { a: true }];
+  const sent = ["';--", null, '\\x00ff', '1970-01-01T00:00:00.000Z', '1152921504606846976', 'NaN', [1, 2], { a: true }];
+  const result = inReaction(node, () => shop.query('SELECT', ...given));
+  assert.deepEqual(result, { rows: [{ sql: 'SELECT', parameters: sent }], count: 1 });
+  inReaction(node, () => assert.throws(() => shop.query('SELECT', /** @type {any} */ (undefined)), TypeError));
+});
+
+test('unexpected number of rows is an error with a code', () => {
+  const node = new Node();
+  node.onSql('shop', () => 0);
+  const update = () => shop.transaction({ sql: 'UPDATE', expectRows: 1 });
+  inReaction(node, () => assert.throws(update, { name: 'DatabaseError', code: 'unexpected-rows' }));
+});
+
+test('only named statements are tools', () => {
+  const node = new Node();
+  node.onSql('shop', () => 0);
+  node.onStatement('shop/open', (values) => [values]);
+  const [names, rows] = inReaction(node, () => [tools().map(({ name }) => name), shop.call('open', { id: 7 }).rows]);
+  assert.deepEqual([names, rows], [['shop/open'], [{ id: 7 }]]);
+});
+
+test('words and replies of Redis can be bytes', () => {
+  const node = new Node();
+  node.onRedis('shop', (words) => words[1]);
+  for (let length = 0; length < 8; length++) {
+    const bytes = Uint8Array.from({ length }, (_, at) => 255 - 37 * at);
+    const reply = inReaction(node, () => shop.command('ECHO', bytes));
+    const sent = node.calledTools[length].arguments.commands[0][1];
+    assert.deepEqual([reply, sent], [bytes, { base64: Buffer.from(bytes).toString('base64') }]);
+  }
+});

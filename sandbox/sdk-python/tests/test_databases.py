@@ -1,0 +1,44 @@
+"""Databases on the fake node."""
+
+from datetime import date
+from decimal import Decimal
+
+import pytest
+from test_http import in_reaction
+
+from caxton import Database, DatabaseError, QueryResult, Statement, tools
+from caxton.fake import Node
+
+shop = Database("shop")
+
+
+def test_parameters_reach_the_database_as_values() -> None:
+    node = Node()
+    node.on_sql("shop", lambda sql, parameters: [{"sql": sql, "parameters": parameters}])
+    given = ("';--", None, b"\0\xff", date(2027, 1, 4), Decimal("0.10"), (1, 2), {"a": True})
+    sent = ["';--", None, "\\x00ff", "2027-01-04", "0.10", [1, 2], {"a": True}]
+    result = in_reaction(node, lambda: shop.query("SELECT", *given))
+    assert result == QueryResult([{"sql": "SELECT", "parameters": sent}], 1)
+    in_reaction(node, lambda: pytest.raises(TypeError, shop.query, "SELECT", object()))
+
+
+def test_unexpected_number_of_rows_is_an_error_with_a_code() -> None:
+    node = Node()
+    node.on_sql("shop", lambda sql, parameters: 0)
+    update = Statement("UPDATE", expect_rows=1)
+    raised = in_reaction(node, lambda: pytest.raises(DatabaseError, shop.transaction, update))
+    assert raised.value.code == "unexpected-rows"
+
+
+def test_only_named_statements_are_tools() -> None:
+    node = Node()
+    node.on_sql("shop", lambda sql, parameters: 0)
+    node.on_statement("shop/open", lambda arguments: [arguments])
+    assert [tool.name for tool in in_reaction(node, tools)] == ["shop/open"]
+    assert in_reaction(node, lambda: shop.call("open", statement=7)).rows == [{"statement": 7}]
+
+
+def test_words_and_replies_of_redis_can_be_bytes() -> None:
+    node = Node()
+    node.on_redis("shop", lambda words: words[1:])
+    assert in_reaction(node, lambda: shop.command("ECHO", b"\xff", 7, "é")) == [b"\xff", 7, "é"]
