@@ -553,6 +553,23 @@ backup:
     # Instead of the region's public endpoint: an https URL. The bucket is then named in the path.
     #endpoint:
 
+# Copies of the cluster's state for SQL, dashboards and other services (docs/operating/mirror.md). Give all nodes the same settings.
+mirror:
+  # postgres://USER@HOST/DATABASE, with `?sslmode=disable` for no TLS. Unset: no tables are written.
+  #postgres_url:
+
+  # File with its password, readable only by its owner. It is read for each connection.
+  #postgres_password_file:
+
+  # rediss://HOST, or redis://HOST for no TLS. Unset: no sessions are written.
+  #redis_url:
+
+  # The same for Redis.
+  #redis_password_file:
+
+  # The schema of the tables, and the start of the keys. Each cluster needs its own.
+  #name: caxton
+
 encryption:
   # File with the key-encryption key, outside the data folder: 64 hexadecimal digits, as `openssl rand -hex 32` prints
   # them. With it the node encrypts its data folder, existing data too, and does not start without it any more.

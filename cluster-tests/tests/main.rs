@@ -9,6 +9,7 @@ mod keys;
 mod kill;
 mod lost_founder;
 mod main_job;
+mod mirror;
 mod network;
 mod node;
 mod partitions;

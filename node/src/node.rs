@@ -45,6 +45,7 @@ use caxton_http::{
     report,
 };
 use caxton_metadata::{ControlParts, ControlState, control_folder};
+use caxton_mirror::{Mirror, Servers, Source};
 use caxton_partitions::{Partitions, PartitionsParts};
 use caxton_runtime::{
     external::{External, ExternalParts},
@@ -151,6 +152,7 @@ impl Node {
             let reason = "`backup.to` needs a cluster, also of one node: see `caxton cluster init`";
             return Err(StartNodeError::Backups(reason.to_owned()));
         }
+        let mirror = Servers::open(&config).map_err(StartNodeError::Mirror)?;
         config
             .audit_export
             .iter()
@@ -389,6 +391,17 @@ impl Node {
                 })
             });
 
+        let mirror = mirror.map(|servers| {
+            let source = Source {
+                control: Arc::clone(&control),
+                access: Arc::clone(&access),
+                store: Arc::clone(&store),
+                partitions: partitions.clone(),
+                devices: devices.clone(),
+            };
+            Mirror::new(servers, source, Arc::clone(&audit))
+        });
+
         let (phase, phase_now) = watch::channel(Phase::Starting);
         let about = About {
             name: config.node.name.clone(),
@@ -425,6 +438,7 @@ impl Node {
             cluster,
             partitions,
             backups,
+            mirror,
             devices,
             drain,
             about,
@@ -563,6 +577,12 @@ fn spawn_maintenance(app: &App) {
         app.tasks.spawn(
             stop.clone()
                 .run_until_cancelled_owned(async move { backups.run().await }),
+        );
+    }
+    if let Some(mirror) = app.mirror.clone() {
+        app.tasks.spawn(
+            stop.clone()
+                .run_until_cancelled_owned(async move { mirror.run().await }),
         );
     }
     let Some(cluster) = cluster else { return };

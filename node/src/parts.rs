@@ -76,6 +76,9 @@ pub enum StartNodeError {
     /// The settings of scheduled backups cannot be used.
     #[error("{0}")]
     Backups(String),
+    /// The settings of the mirrors cannot be used.
+    #[error("{0}")]
+    Mirror(String),
     /// The control group for workers cannot be used.
     #[error(transparent)]
     Cgroup(#[from] CgroupError),

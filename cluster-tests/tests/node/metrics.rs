@@ -21,6 +21,12 @@ fn manual_lists_the_metrics_of_a_node() -> Result<()> {
         let path = home.path().join(file).display().to_string();
         home.set(&format!("CAXTON_BACKUP_{setting}"), path);
     }
+    // It never answers.
+    let mirror = std::net::TcpListener::bind("127.0.0.1:0")?;
+    home.set(
+        "CAXTON_MIRROR_REDIS_URL",
+        format!("redis://{}", mirror.local_addr()?),
+    );
     let _nodes = three_nodes(&home)?;
     let scraped = succeed(&home, "caxton api get /metrics")?;
     let served: BTreeSet<String> = scraped

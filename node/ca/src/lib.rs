@@ -29,6 +29,7 @@
 mod error;
 mod folder;
 mod inspect;
+mod inventory;
 mod issue;
 mod keys;
 mod node_files;
@@ -50,6 +51,7 @@ pub use caxton_keys::Providers;
 pub use error::{CaError, Responsible};
 pub use folder::{CaFolder, CaView, Terms, authority_folder, refuse_early, refuse_full};
 pub use inspect::{ChainReport, InspectedItem, look, verify};
+pub use inventory::{ListedCertificate, list_certificates};
 pub use issue::{Issue, IssuedCertificate, Renew, Renewal, server_names};
 pub use keys::{KeyAccess, Protection};
 pub use passphrase::{Passphrase, PassphraseError, UnclearPassphrase};

@@ -17,7 +17,9 @@
 //! address.
 
 mod backups;
+mod mirror;
 pub use backups::BackupFacts;
+pub use mirror::MirrorFacts;
 pub mod connections;
 mod encryption;
 mod protections;
@@ -181,6 +183,7 @@ pub fn judge(facts: &Facts) -> Vec<Check> {
             .as_ref()
             .map(|backups| backups::check(backups, facts.now)),
     );
+    checks.extend(facts.mirror.as_ref().map(mirror::check));
     checks.extend(secrets::check_tools(facts.changed_tools));
     checks.extend(protections::workers(facts));
     checks.push(audit_log(facts));

@@ -26,7 +26,7 @@ use super::{
     sections::{
         Agents, Alerts, ApiSettings, AuditExport, AuditSettings, Backup, Cluster, Compile, Console,
         Egress, Encryption, ExportForm, Isolation, JwtSettings, LimitSettings, Log, MeshSettings,
-        MessageAudit, Messages, Metrics, Mode, NodeSettings, Oidc, Remote, SecretSettings,
+        MessageAudit, Messages, Metrics, Mirror, Mode, NodeSettings, Oidc, Remote, SecretSettings,
         Security, Store, TlsSettings, Top, Trace, UserSettings, Workers,
     },
     users::{Origins, Users, users_of},
@@ -80,6 +80,8 @@ pub struct Config {
     pub backup: Backup,
     /// S3, if backups can be stored in it or read from it.
     pub s3: Option<AwsSettings>,
+    /// The copies of the cluster's state in PostgreSQL and Redis.
+    pub mirror: Mirror,
     /// Encryption of the data folder.
     pub encryption: Encryption,
     /// The keys and files of tenants' secrets.
@@ -244,6 +246,7 @@ pub(super) fn check(from: &mut Resolver<'_>) -> Option<Config> {
     let store = Store::read(from);
     let backup = Backup::read(from);
     let s3 = AwsSettings::read_optional(from, aws::S3);
+    let mirror = Mirror::read(from);
     let encryption = Encryption::read(from);
     let mut secrets = SecretSettings::read(from);
     let secrets_manager = AwsSettings::read_optional(from, aws::SECRETS_MANAGER);
@@ -331,6 +334,7 @@ pub(super) fn check(from: &mut Resolver<'_>) -> Option<Config> {
         store: store?,
         backup: backup?,
         s3: s3?,
+        mirror: mirror?,
         trace: trace?,
         audit_messages: audit.as_ref()?.messages,
         audit_retention_days: audit?.retention_days,

@@ -18,6 +18,7 @@
 //! | [`keys`] | providers of keys, and references to keys in them |
 //! | [`aws`] | region, credentials and endpoint of a service of AWS |
 //! | [`backup`] | where scheduled backups are stored |
+//! | [`mirror`] | URLs and names of the mirrors |
 //! | [`remote`] | addresses and networks of the gateway for remote agents |
 //! | [`console`] | the console's identity provider, alerts, and the variables of OpenTelemetry |
 //! | [`limits`] | default limits of programs |
@@ -58,6 +59,7 @@ mod limits;
 mod lists;
 pub mod live;
 mod load;
+mod mirror;
 mod network;
 mod problem;
 mod raw;
@@ -96,7 +98,7 @@ pub use secret::Secret;
 pub use sections::{
     Agents, AgentsMax, Alerts, Backup, Cluster, Compile, Console, Egress, Encryption, ExportForm,
     GoogleKmsSettings, Isolation, KeyProvider, Log, LogFormat, LogLevel, LongReactionPriority,
-    MessageAudit, Messages, Metrics, Mode, Oidc, Pkcs11Settings, ProtectionLevel, Remote,
+    MessageAudit, Messages, Metrics, Mirror, Mode, Oidc, Pkcs11Settings, ProtectionLevel, Remote,
     SecretSettings, Security, Store, Trace, Workers,
 };
 pub use users::{Origins, Users};

@@ -127,6 +127,7 @@ pub(super) fn keys() -> impl Iterator<Item = &'static str> {
         Store::KEYS,
         Backup::KEYS,
         &crate::aws::S3,
+        Mirror::KEYS,
         Encryption::KEYS,
         SecretSettings::KEYS,
         &crate::aws::SECRETS_MANAGER,

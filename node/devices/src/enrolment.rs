@@ -68,6 +68,14 @@ async fn patiently<T, F: Future<Output = Answer<T>>>(attempt: impl Fn() -> F) ->
 }
 
 impl Devices {
+    /// The keys of all remote agents, by `TENANT/AGENT`.
+    #[must_use]
+    pub fn enrolments(&self) -> Vec<(String, Enrolment)> {
+        let mut all = rows::list::<Enrolment>(self.control(), rows::ENROLMENTS);
+        all.retain(|(_, enrolment)| enrolment.agent.is_some());
+        all
+    }
+
     /// The enrolment of an agent that exists.
     #[must_use]
     pub fn enrolment(&self, agent: &Address) -> Option<Enrolment> {

@@ -135,6 +135,15 @@ impl Devices {
         })
     }
 
+    /// The sessions that have a connection to this gateway.
+    pub fn connected_sessions(&self) -> Vec<SessionView> {
+        let connections = self.connections.all();
+        connections
+            .iter()
+            .filter_map(|connection| self.view(connection))
+            .collect()
+    }
+
     /// The sessions of this gateway and this home after the id `after`, and whether more follow.
     pub(crate) fn sessions_here(
         &self,

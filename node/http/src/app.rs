@@ -90,6 +90,8 @@ pub struct AppParts {
     pub partitions: Option<Arc<Partitions>>,
     /// Its scheduled backups, if this node has settings for them.
     pub backups: Option<Arc<caxton_backups::Backups>>,
+    /// The copies of its state in PostgreSQL and Redis, if this node has settings for them.
+    pub mirror: Option<Arc<caxton_mirror::Mirror>>,
     /// The remote agents of that cluster.
     pub devices: Option<Arc<Devices>>,
     /// Whether the node is drained: it accepts no new agents.

@@ -115,6 +115,7 @@ pub(crate) fn observe(app: &App, access: &AccessSummary, logins: Option<&Logins>
             .backups
             .as_ref()
             .map(|backups| backups.facts(app.about.started)),
+        mirror: app.mirror.as_ref().map(|mirror| mirror.facts()),
         changed_tools: app.external.changed_tool_count(),
         encryption: app.vault.as_ref().map(|vault| vault.status()),
         is_without_jwt_keys: jwt_keys == Some(KeysHeld::Missing),

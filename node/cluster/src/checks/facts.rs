@@ -65,6 +65,8 @@ pub struct Facts {
     pub secrets: Option<super::SecretCounts>,
     /// `None` if this node schedules no backups.
     pub backups: Option<super::BackupFacts>,
+    /// `None` if this node writes no mirror.
+    pub mirror: Option<super::MirrorFacts>,
     /// Approved tools whose descriptions have changed, as far as this node's sessions have seen.
     pub changed_tools: usize,
 }

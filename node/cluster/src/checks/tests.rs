@@ -74,6 +74,7 @@ pub(crate) fn healthy() -> Facts {
         encryption: None,
         secrets: None,
         backups: None,
+        mirror: None,
         changed_tools: 0,
         key_providers: [].into(),
     }

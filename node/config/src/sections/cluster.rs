@@ -14,6 +14,7 @@ use crate::{
     cipher_suites::CipherSuites,
     keys,
     lists::{Labels, Seeds},
+    mirror,
     network::{AddressFilter, Networks},
     remote::{self, RemoteListen},
     units::{InvalidValue, parse_count, shown},
@@ -105,6 +106,22 @@ section! {
         passphrase_file: Option<PathBuf> = "", path;
         /// Whether they contain the CA.
         with_ca: bool = "false", word;
+    }
+}
+
+section! {
+    /// The copies of the cluster's state in other servers.
+    pub struct Mirror in "mirror." {
+        /// The database with the tables. `None`: there are none.
+        postgres_url: Option<String> = "", mirror::postgres_url;
+        /// The file with its password.
+        postgres_password_file: Option<PathBuf> = "", path;
+        /// The server with the sessions. `None`: they are not copied.
+        redis_url: Option<String> = "", mirror::redis_url;
+        /// The file with its password.
+        redis_password_file: Option<PathBuf> = "", path;
+        /// The schema of the tables, and the start of the keys.
+        name: String = "caxton", mirror::identifier;
     }
 }
 

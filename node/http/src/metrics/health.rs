@@ -87,6 +87,13 @@ pub(super) fn register(facts: &Facts, registry: &mut Registry) {
         );
         gauge("caxton_backup_bytes", "Size of that backup", backups.bytes);
     }
+    if let Some(mirror) = &facts.mirror {
+        gauge(
+            "caxton_mirror_lag_seconds",
+            "Time since this node's part of the mirrors was last current",
+            mirror.lag.as_secs(),
+        );
+    }
     let Fill { used, max } = facts.audit_queue;
     gauge(
         "caxton_audit_queue",
@@ -138,6 +145,7 @@ mod tests {
             validities: vec![key.named("ci")],
             secrets: None,
             backups: None,
+            mirror: None,
             changed_tools: 0,
             key_providers: [].into(),
             is_without_jwt_keys: false,

@@ -110,6 +110,8 @@ fn key_files(config: &Config) -> Vec<PathBuf> {
         &config.oidc.client_secret_file,
         &config.alerts.webhook_secret_file,
         &config.backup.passphrase_file,
+        &config.mirror.postgres_password_file,
+        &config.mirror.redis_password_file,
         &config
             .s3
             .as_ref()
