@@ -19,7 +19,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 from cryptography.hazmat.primitives.asymmetric.mldsa import MLDSA65PublicKey
 
 WORD = b"caxton-token-v1 "
-ACTIONS = ["send", "deploy", "read", "operate", "kv", "secret", "tool", "trace", "issue", "http", "model"]
+ACTIONS = ["send", "deploy", "read", "operate", "kv", "secret", "tool", "trace", "issue", "http", "model", "database"]
 METHODS = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"]
 ACTS = ["request", "query", "inform", "propose", "accept-proposal", "reject-proposal", "cfp", "agree", "refuse",
         "failure", "not-understood", "subscribe", "cancel"]

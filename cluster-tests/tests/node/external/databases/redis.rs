@@ -92,7 +92,9 @@ async fn write_of_a_repeated_reaction_takes_effect_once() -> Result<()> {
     let kept = server.command(&["-n", "3", "KEYS", "caxton:call:*-*"])?;
     assert_eq!(kept.lines().count(), 3);
     for key in kept.lines() {
-        assert!((3_000..=3_600).contains(&server.command(&["-n", "3", "TTL", key])?.parse()?));
+        assert!(
+            (3_000..=3_600).contains(&server.command(&["-n", "3", "TTL", key])?.parse::<i64>()?)
+        );
     }
     Ok(())
 }
