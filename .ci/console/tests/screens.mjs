@@ -8,7 +8,8 @@ import { deadLetter } from "../sample.mjs";
 const BOTH = ["light", "dark"];
 const HOSTILE = `<img src=https://elsewhere.invalid/x onerror=alert(1)>"'</td></section><script>alert(2)</script>`;
 export const SCREENS = `cluster nodes/node-2 agents all-agents agents/shop/billing conversations traces dead-letters access policies
-  runs approvals credentials sessions emergency audit alerts trust account`.split(/\s+/);
+  runs approvals credentials sessions emergency audit alerts trust account
+  resources/secret resources/model resources/tool resources/database resources/group quotas backups`.split(/\s+/);
 
 export default async function (test, { cluster, browser, keys, order }) {
   const open = (id, more) => signIn(browser, cluster, { id, key: keys.ada, ...more });
@@ -17,7 +18,7 @@ export default async function (test, { cluster, browser, keys, order }) {
     const page = await open();
     await shows(page, "#problems h2", "No problems");
     await shows(page, "#figures", "3 of 3");
-    await shows(page, "#partitions tr", "healthy");
+    await shows(page, "#partitions", "are healthy");
     await shows(page, "#tree tr", "gateway");
     await page.locator("#chart-messages canvas").waitFor();
     await audit(page, BOTH);
@@ -92,7 +93,7 @@ export default async function (test, { cluster, browser, keys, order }) {
     await act(page, "Start shop/billing", "start");
     await shows(page, "#load", "running");
     await act(page, "Revoke shop/billing", "shop/billing");
-    await shows(page, "#load", "suspended");
+    await shows(page, "#load", "revoked");
     await act(page, "Reinstate shop/billing", "shop/billing");
     await shows(page, "#load", "running");
   });

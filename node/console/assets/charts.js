@@ -24,6 +24,7 @@
       height: HEIGHT,
       padding: [8, 28, 0, 0],
       cursor: { drag: { x: false }, sync: { key: "history" } },
+      legend: { markers: { width: 0, fill: (_plot, index) => COLOURS[(index - 1) % COLOURS.length] } },
       scales: { y: { range: (_plot, _min, max) => [0, max > 0 ? max * 1.1 : 1] } },
       axes: [
         { ...axis, size: 28, space: 80, values: (_plot, ticks, _axis, _space, step) => ticks.map((at) => clock(at).slice(0, step < 60 ? 8 : 5)) },

@@ -184,9 +184,32 @@ pub(crate) fn command(start: &str, flags: &[(&str, &str)]) -> String {
     })
 }
 
+/// A text in which each hash has only its first twelve digits.
+pub(crate) fn short_hashes(text: &str) -> String {
+    let parts = text
+        .split_inclusive(|letter: char| !letter.is_ascii_hexdigit())
+        .map(|part| {
+            let digits = part.bytes().take_while(u8::is_ascii_hexdigit).count();
+            match (part.get(..12), part.get(digits..)) {
+                (Some(start), Some(rest)) if digits >= 64 => format!("{start}…{rest}"),
+                _ => part.to_owned(),
+            }
+        });
+    parts.collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_whole_hashes_are_shortened() {
+        let (hash, id) = ("ab".repeat(32), "cd".repeat(16));
+        assert_eq!(
+            short_hashes(&format!("sha256:{hash}é {id} {hash}")),
+            format!("sha256:abababababab…é {id} abababababab…")
+        );
+    }
 
     #[test]
     fn figures_have_separators_and_units() {

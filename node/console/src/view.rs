@@ -17,10 +17,11 @@ mod form;
 pub(crate) use form::{Field, Form};
 
 /// The screens in the navigation: title, path, and whether it is of use with rights in tenants only.
-pub(crate) const AREAS: [(&str, &str, bool); 5] = [
+pub(crate) const AREAS: [(&str, &str, bool); 6] = [
     ("Cluster", "/console/cluster", false),
     ("Agents", "/console/agents", true),
     ("Conversations", "/console/conversations", true),
+    ("Resources", "/console/resources/secret", true),
     ("Access", "/console/access", true),
     ("Audit and trust", "/console/audit", false),
 ];
@@ -381,6 +382,24 @@ impl Table {
             columns: columns.iter().map(|title| (*title).to_owned()).collect(),
             rows: rows.into_iter().collect(),
             empty: "None.",
+        }
+    }
+
+    fn classes(&self) -> Vec<&'static str> {
+        (0..self.columns.len())
+            .map(|column| self.class(column))
+            .collect()
+    }
+
+    /// The class of a column: numbers are aligned to the right.
+    fn class(&self, column: usize) -> &'static str {
+        let cells = || self.rows.iter().filter_map(|row| row.get(column));
+        let is_number = |cell: &Cell| cell.class == "figure" && cell.bar.is_none();
+        let is_empty = |cell: &Cell| cell.text == Cell::optional(None).text;
+        if cells().any(is_number) && cells().all(|cell| is_number(cell) || is_empty(cell)) {
+            "numbers"
+        } else {
+            ""
         }
     }
 

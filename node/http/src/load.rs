@@ -192,6 +192,7 @@ fn agent(port: &AgentPort, work: &RecentWork, node: &str, snapshot: &AccessSnaps
         only_entities: port.address.shard.is_some(),
         node: node.to_owned(),
         state: state(port, &address, snapshot).to_owned(),
+        revoked: snapshot.revoked_agents.contains(&*address),
         version: port.version().number,
         mailbox: count(mailbox),
         mailbox_max: count(mailbox_max),

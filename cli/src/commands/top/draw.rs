@@ -1,6 +1,6 @@
 //! The lines of `caxton top`. Pure.
 
-use caxton_api::types::counted;
+use caxton_api::types::{AgentLoad, counted};
 use jiff::Timestamp;
 use serde::Serialize;
 use serde_json::Value;
@@ -77,7 +77,13 @@ fn rows<T: Serialize>(
 fn busiest(overview: &Overview, width: Option<usize>, now: Timestamp) -> Vec<Line> {
     match &overview.entities {
         Some(entities) => rows(&shapes::ENTITY_LOAD, entities, width, now),
-        None => rows(&shapes::AGENT_LOAD, &overview.agents, width, now),
+        None => {
+            let shown = overview.agents.iter().map(|load| AgentLoad {
+                state: load.shown_state().to_owned(),
+                ..load.clone()
+            });
+            rows(&shapes::AGENT_LOAD, &shown.collect::<Vec<_>>(), width, now)
+        }
     }
 }
 

@@ -138,6 +138,9 @@ pub struct AgentLoad {
     pub node: String,
     /// `running`, `stopped`, `frozen`, `suspended` if it is revoked or its tenant is blocked, `offline` for a remote agent whose device does not listen, or `down` if it should run and does not.
     pub state: String,
+    /// Whether it is `suspended` because it is revoked.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub revoked: bool,
     /// The number of its current version.
     #[serde(default)]
     pub version: u64,
@@ -164,6 +167,12 @@ pub struct AgentLoad {
 }
 
 impl AgentLoad {
+    /// Its state for people.
+    #[must_use]
+    pub fn shown_state(&self) -> &str {
+        if self.revoked { "revoked" } else { &self.state }
+    }
+
     /// The agents of these nodes by name, each with the work of its entities on all of them. Its latency is that of the slowest node.
     #[must_use]
     pub fn of_cluster(nodes: Vec<NodeLoad>) -> Vec<Self> {

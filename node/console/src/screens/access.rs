@@ -23,7 +23,6 @@ pub(super) const TABS: &[(&str, &str)] = &[
     ("Policies", "/console/policies"),
     ("Operators and keys", "/console/credentials"),
     ("Sessions", "/console/sessions"),
-    ("Resources", "/console/resources/secret"),
     ("Emergency stop", "/console/emergency"),
 ];
 /// The actions of policies.

@@ -20,6 +20,7 @@ const REREAD_MS: u64 = 30_000;
 
 pub(super) fn state(agent: &Agent) -> &str {
     match &agent.remote {
+        _ if agent.suspended_code == Some(Reason::AgentRevoked) => "revoked",
         _ if agent.suspended.is_some() => "suspended",
         Some(remote) if !remote.online && agent.state == "running" => "offline",
         _ => &agent.state,
@@ -135,11 +136,11 @@ async fn load(visit: &Visit, tenant: &str, address: &str) -> (Section, String) {
                     ))
                     .missing(&nodes.missing_nodes);
             };
-            figures = format!("{} {} {}", load.state, load.version, load.failed);
+            figures = format!("{} {} {}", load.shown_state(), load.version, load.failed);
             section.with(Block::Tiles(vec![
                 (
                     "State",
-                    Cell::text(&load.state).toned(Tone::of(&load.state)),
+                    Cell::text(load.shown_state()).toned(Tone::of(load.shown_state())),
                 ),
                 ("Node", Cell::text(&load.node)),
                 (
@@ -312,7 +313,11 @@ fn limits(agent: &Agent, word: &str) -> Section {
         "Mailbox",
         Cell::usage(mailbox, agent.mailbox, agent.mailbox_max),
     )];
-    if let Some(&max) = agent.limits.get("memory_bytes") {
+    if let Some(&max) = agent
+        .limits
+        .get("memory_bytes")
+        .filter(|_| agent.remote.is_none())
+    {
         let text = format!(
             "{} of {}",
             format::bytes(agent.memory_bytes),
@@ -326,13 +331,18 @@ fn limits(agent: &Agent, word: &str) -> Section {
             .as_ref()
             .is_some_and(|settings| settings.limits.contains_key(name))
     };
-    let mut limits = Vec::from_iter(&agent.limits);
-    limits.sort_by_key(|(name, _)| {
-        (
-            !is_own(name),
-            !["cpu", "wall", "memory_bytes"].contains(&name.as_str()),
-        )
-    });
+    // Those of the sandbox do not apply to a device.
+    let is_main = |name: &str| {
+        agent.remote.is_none()
+            && ["cpu", "wall", "memory_bytes", "message_bytes", "wait"].contains(&name)
+    };
+    let mut limits = Vec::from_iter(
+        agent
+            .limits
+            .iter()
+            .filter(|(name, _)| is_own(name) || is_main(name)),
+    );
+    limits.sort_by_key(|(name, _)| !is_own(name));
     let rows = limits.into_iter().map(|(name, &value)| {
         let text = limit_text(name, value);
         vec![
@@ -345,10 +355,11 @@ fn limits(agent: &Agent, word: &str) -> Section {
             }),
         ]
     });
-    let table = Table::new("Limits", &["Limit", "Value", "Set by"], rows);
+    let table = Table::new("Limits", &["Limit", "Value", "Set by"], rows)
+        .or("Its program runs on its device.");
     Section::new(
         "limits",
-        caxton_api::types::counted(agent.limits.len(), "limit"),
+        "Main limits",
         format!("caxton agent show {word} -o yaml"),
     )
     .half()

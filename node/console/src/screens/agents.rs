@@ -83,7 +83,7 @@ pub(super) async fn busiest(visit: &Visit) -> Fetched<Page> {
         let rows = agents.iter().map(|load| {
             vec![
                 Cell::party(&load.agent),
-                Cell::state(&load.state),
+                Cell::state(load.shown_state()),
                 Cell::text(&load.node).styled("name"),
                 Cell::figure(format::rate(load.messages_per_s)),
                 Cell::micros(load.p99_us),

@@ -142,7 +142,7 @@ fn table(visit: &Visit, events: &[AuditLine]) -> Table {
             Cell::party(text(event.resource.as_ref())),
             outcome(event),
             Cell::rule(text(event.rule.as_ref())),
-            Cell::optional(Some(&details)).styled("details"),
+            Cell::optional(Some(&format::short_hashes(&details))).styled("details"),
         ]
     });
     Table::new(

@@ -17,7 +17,7 @@ use crate::{
     visit::{Fetched, Visit},
 };
 
-/// Partitions in the table; those that are not healthy come first.
+/// Partitions in the table, which has only those that are not healthy.
 const PARTITIONS_MAX: usize = 32;
 
 pub(super) async fn page(visit: &Visit) -> Fetched<Page> {
@@ -155,11 +155,12 @@ fn figures(state: State<'_>) -> Section {
             "Nodes alive",
             Cell::figure(format!("{} of {all}", cluster.alive)),
         ));
-        tiles.extend(
-            cluster
-                .survives
-                .map(|nodes| ("Nodes that may fail", Cell::count(nodes))),
-        );
+        tiles.extend(cluster.survives.map(|nodes| {
+            (
+                "Survives the loss of",
+                Cell::figure(caxton_api::types::counted(nodes, "node")),
+            )
+        }));
     }
     tiles.extend([
         (
@@ -261,6 +262,11 @@ fn partition_table(partitions: Fetched<List<Partition>>) -> Section {
     .live()
     .half();
     section.show(partitions, |section, List { mut items, .. }| {
+        let all = items.len();
+        items.retain(|partition| partition.state != "healthy");
+        if items.is_empty() && all > 0 {
+            return section.with(Block::Note(Tone::Good, format!("All {all} are healthy.")));
+        }
         items.sort_by_key(|partition| (Tone::of(&partition.state), partition.id));
         let rows = items.iter().take(PARTITIONS_MAX).map(|partition| {
             let copies = partition
@@ -284,10 +290,9 @@ fn partition_table(partitions: Fetched<List<Partition>>) -> Section {
             rows,
         );
         let section = section.with(table.or("None: each agent exists only on its node."));
-        if items.len() > PARTITIONS_MAX {
-            section.note(format!("{PARTITIONS_MAX} of {}.", items.len()))
-        } else {
-            section
+        if all == 0 {
+            return section;
         }
+        section.note(format!("{} of {all} are not healthy.", items.len()))
     })
 }

@@ -61,6 +61,8 @@ pub(crate) async fn page(visit: &Visit) -> Fetched<Page> {
         ["credentials"] => credentials::page(visit).boxed(),
         ["sessions"] => credentials::sessions(visit).boxed(),
         ["resources", noun] => resources::page(visit, noun).boxed(),
+        ["quotas"] => resources::quotas(visit).boxed(),
+        ["backups"] => resources::backups(visit).boxed(),
         ["emergency"] => credentials::emergency(visit).boxed(),
         ["audit"] => audit::timeline(visit).boxed(),
         ["alerts"] => audit::alerts(visit).boxed(),

@@ -57,7 +57,10 @@ pub(super) async fn page(visit: &Visit, name: &str) -> Fetched<Page> {
                 .iter()
                 .filter(|node| node.name == name)
                 .flat_map(|node| &node.checks);
-            let mut own = Vec::from_iter(own);
+            let (passing, mut own): (Vec<_>, Vec<_>) =
+                own.partition(|check| check.status == "pass");
+            let passing =
+                Vec::from_iter(passing.iter().map(|check| check.name.as_str())).join(", ");
             own.sort_by_key(|check| Tone::of(&check.status));
             let rows = own.into_iter().map(|check| {
                 let text = check.remedy.as_ref().map_or_else(
@@ -70,10 +73,13 @@ pub(super) async fn page(visit: &Visit, name: &str) -> Fetched<Page> {
                     Cell::text(text),
                 ]
             });
-            section.with(
-                Table::new("Checks", &["Check", "Status", "Result"], rows)
-                    .or("The node does not answer."),
-            )
+            let table = Table::new("Checks", &["Check", "Status", "Result"], rows);
+            if passing.is_empty() {
+                return section.with(table.or("The node does not answer."));
+            }
+            section
+                .with(table.or("All checks pass."))
+                .note(format!("Passing: {passing}."))
         });
     let mut sections = vec![about, checks];
     if answers && !visit.is_update {
