@@ -321,6 +321,10 @@ security:
   # signs them.
   #require_signed_deployment: true
 
+  # Whether this node, and each node that joins through it, must have encryption at rest and `isolation: process`. Give all
+  # nodes the same value.
+  #require_protection: false
+
   # How long the node works without contact to a majority of the control nodes, 5s to 30d. A revocation can be withheld
   # from it for as long. Afterwards it refuses all requests, messages and sessions until it has contact again.
   #isolation_max: 24h
@@ -377,6 +381,10 @@ agents:
   # tokens need `caxton tenant create` first, except in `default`. Give all nodes the same value.
   #create_tenants: true
 
+  # The largest `memory_bytes` that a deployment may ask for, 64MiB to 4GiB. Give all nodes the same value: a node with a
+  # lower one cannot run such an agent. Quotas limit the sum for a tenant.
+  #memory_bytes_max: 256MiB
+
   # Versions of an agent's program that are kept for a rollback, 1 to 1000. They use disk space.
   #versions_kept: 20
 
@@ -393,7 +401,8 @@ agents:
 
 # Default limits of a program. A deployment may set lower ones.
 limits:
-  # Memory, 64KiB to 256MiB. The node uses as much of it as the program touches.
+  # Memory, 64KiB to 4GiB, and at most `agents.memory_bytes_max`.
+  # The node uses as much of it as the program touches.
   #memory_bytes: 64MiB
 
   # Elements of one table, 16 to 65536, at 8 bytes each.

@@ -142,6 +142,7 @@ impl Node {
             compiler,
             Arc::clone(&store),
             config.limits.clone(),
+            config.agents.memory_bytes_max,
             workers(&config)?,
         ));
         wasm.check_limits(&BTreeMap::new())?;

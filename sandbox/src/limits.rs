@@ -25,6 +25,16 @@ pub struct LimitInfo {
 /// Invalid limits. Nothing was changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LimitError {
+    /// The sandbox permits so much memory, and the node does not.
+    #[error(
+        "`memory_bytes` is {value}, and the node's setting `agents.memory_bytes_max` permits {max}"
+    )]
+    Memory {
+        /// The limit.
+        value: usize,
+        /// The setting.
+        max: usize,
+    },
     /// Unknown name of a limit.
     #[error("unknown limit `{name}`")]
     Unknown {
@@ -148,7 +158,7 @@ macro_rules! limits {
 
 limits! {
     /// Linear memory of the instance, all its memories together.
-    memory_bytes: usize = 64 * MIB, 64 * KIB => 256 * MIB, "bytes",
+    memory_bytes: usize = 64 * MIB, 64 * KIB => 4_096 * MIB, "bytes",
         "resident memory of the node, as far as the program touches it";
     /// Elements of one table.
     table_elements: usize = 20_000, 16 => 65_536, "elements",

@@ -269,12 +269,13 @@ impl Applicant<'_> {
     /// Gets certificates for these keys from the cluster, and stores them.
     async fn join(&self, token: &JoinToken, keys: Keys) -> Result<Membership, JoinClusterError> {
         let failed = |error: caxton_pki::RequestError| JoinClusterError::Request(error.to_string());
-        let request = JoinRequest::new(
+        let mut request = JoinRequest::new(
             token,
             self.config.node.name.as_str(),
             CertificateRequest::encode(&keys.mesh).map_err(failed)?,
             CertificateRequest::encode(&keys.web).map_err(failed)?,
         );
+        request.is_protected = self.config.is_protected();
         let mut seeds = self.socket.places(self.data);
         seeds.retain(|seed| !self.socket.is_own(*seed));
         if seeds.is_empty() {

@@ -23,6 +23,7 @@ use super::{
 
 /// How long a request waits for an election. A joining node waits longer.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(5);
+const UNPROTECTED: &str = "the cluster requires encryption at rest and process isolation: set `encryption.key_file` and `isolation: process`";
 
 /// The join service of a member.
 #[derive(Debug)]
@@ -30,14 +31,21 @@ pub(crate) struct JoinService {
     authority: Arc<MemberCa>,
     control: Arc<ControlState>,
     mesh: OnceLock<Weak<Mesh>>,
+    /// The setting `security.require_protection`.
+    requires_protection: bool,
 }
 
 impl JoinService {
-    pub(crate) fn new(authority: &Arc<MemberCa>, control: &Arc<ControlState>) -> Self {
+    pub(crate) fn new(
+        authority: &Arc<MemberCa>,
+        control: &Arc<ControlState>,
+        requires_protection: bool,
+    ) -> Self {
         Self {
             authority: Arc::clone(authority),
             control: Arc::clone(control),
             mesh: OnceLock::new(),
+            requires_protection,
         }
     }
 
@@ -96,6 +104,10 @@ impl JoinHandler for JoinService {
 
     fn join(&self, address: SocketAddr, request: JoinRequest) -> BoxFuture<'_, JoinAnswer> {
         Box::pin(async move {
+            // Before the CA, so that the token is not used up.
+            if self.requires_protection && !request.is_protected {
+                return JoinAnswer::Refused(UNPROTECTED.to_owned());
+            }
             match self.ca().await {
                 Ok(ca) => answer(ca.admit(address, &request).await),
                 Err(elsewhere) => elsewhere,

@@ -262,6 +262,7 @@ mod tests {
             ca_passphrase_file: None,
             ca_provider: None,
             require_signed_deployment: true,
+            require_protection: false,
             isolation_max: DAY,
             api_cipher_suites: caxton_config::CipherSuites::default(),
         };

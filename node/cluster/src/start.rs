@@ -281,7 +281,11 @@ pub async fn start(parts: ClusterParts<'_>) -> Result<Option<Cluster>, StartClus
     let first = Arc::clone(&state.borrow());
     let trust = Arc::new(Trust::new(first.bundle.mesh_roots().to_vec()));
     trust.replace_lists(first.bundle.revocations().clone());
-    let joining = Arc::new(JoinService::new(&authority, control));
+    let joining = Arc::new(JoinService::new(
+        &authority,
+        control,
+        config.security.require_protection,
+    ));
     let witness = Arc::new(MemberWitness::open(store, audit, environment)?);
     let mesh_handle = Arc::new(OnceLock::new());
     let lanes = LaneSlot::default();

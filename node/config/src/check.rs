@@ -14,7 +14,9 @@ use super::{
     aws::{self, AwsSettings},
     backup,
     console::{self, OtelVariables},
-    contradictions::{check_compile, check_encryption, check_messages, check_security},
+    contradictions::{
+        check_compile, check_encryption, check_messages, check_protection, check_security,
+    },
     documented,
     external::{self, ToolCommand},
     keys::{self, KeyProviders},
@@ -304,7 +306,7 @@ pub(super) fn check(from: &mut Resolver<'_>) -> Option<Config> {
     documented::check(from, jwt.as_ref().and_then(Option::as_ref), has_receiver);
     let node = node.and_then(|node| check_node(from, node));
     let rates = (node.as_ref().zip(rates)).map(|(node, rates)| limits_of(from, node.mode, rates));
-    Some(Config {
+    let config = Config {
         node: node?,
         api: api_of(from, api?, tls?, rates?),
         jwt: jwt?,
@@ -341,7 +343,9 @@ pub(super) fn check(from: &mut Resolver<'_>) -> Option<Config> {
         audit_export: audit_export?,
         metrics: metrics?,
         summary: from.summary(),
-    })
+    };
+    check_protection(from, &config);
+    Some(config)
 }
 
 /// A certificate and its key must be set together. `names` are the settings of certificate, key and CA.

@@ -63,3 +63,22 @@ pub(super) fn check_encryption(from: &mut Resolver<'_>, encryption: &Encryption)
         );
     }
 }
+
+impl super::Config {
+    /// Whether the node has encryption at rest and process isolation.
+    #[must_use]
+    pub fn is_protected(&self) -> bool {
+        let is_encrypted = self.encryption.key_file.is_some() || self.encryption.key.is_some();
+        is_encrypted && self.isolation == super::Isolation::Process
+    }
+}
+
+pub(super) fn check_protection(from: &mut Resolver<'_>, config: &super::Config) {
+    if config.security.require_protection && !config.is_protected() {
+        from.contradiction(
+            &["security.require_protection"],
+            "`security.require_protection` is set, and this node lacks encryption at rest or process isolation",
+            "set `encryption.key_file` or `encryption.key`, and `isolation: process`",
+        );
+    }
+}

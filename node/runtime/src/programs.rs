@@ -109,6 +109,8 @@ pub struct Wasm {
     workers: Option<Arc<Workers>>,
     /// Limits of this node that differ from the sandbox's defaults.
     defaults: ArcSwap<BTreeMap<String, u64>>,
+    /// The setting `agents.memory_bytes_max`.
+    memory_bytes_max: usize,
     loaded: Mutex<HashMap<Digest, Arc<OnceCell<Runnable>>>>,
 }
 
@@ -126,6 +128,7 @@ impl Wasm {
         compiler: Compiler,
         store: Arc<Store>,
         defaults: BTreeMap<String, u64>,
+        memory_bytes_max: usize,
         workers: Option<WorkersConfig>,
     ) -> Self {
         let compiled = CompiledPrograms {
@@ -142,6 +145,7 @@ impl Wasm {
             compiler,
             store,
             defaults: ArcSwap::from_pointee(defaults),
+            memory_bytes_max,
             loaded: Mutex::default(),
         }
     }
@@ -295,7 +299,12 @@ impl Wasm {
     pub fn check_limits(&self, own: &BTreeMap<String, u64>) -> Result<Limits, LimitError> {
         let mut all = BTreeMap::clone(&self.defaults.load());
         all.extend(own.iter().map(|(name, value)| (name.clone(), *value)));
-        Limits::checked(all.iter().map(|(name, value)| (name.as_str(), *value)))
+        let limits = Limits::checked(all.iter().map(|(name, value)| (name.as_str(), *value)))?;
+        let (value, max) = (limits.memory_bytes, self.memory_bytes_max);
+        if value > max {
+            return Err(LimitError::Memory { value, max });
+        }
+        Ok(limits)
     }
 
     /// One limit of a program with these limits of its own.

@@ -69,6 +69,7 @@ pub(super) async fn checks(app: &App) -> (Vec<Check>, Option<Node>) {
             checks.extend(readiness(&client).await);
             let node = access(&client, &mut checks).await;
             if let Some(node) = &node {
+                checks.extend(protection(node.development, &checks));
                 let of_cluster = cluster::checks(&client, &node.name, &checks).await;
                 checks.extend(of_cluster);
             }
@@ -76,6 +77,27 @@ pub(super) async fn checks(app: &App) -> (Vec<Check>, Option<Node>) {
             (checks, node.filter(|_| here))
         }
     }
+}
+
+/// Warns of a production node without encryption at rest or process isolation. The node has these checks only if it or another member
+/// has the protection. It does not warn itself, because that would raise the alerts of a cluster that has always run so.
+fn protection(is_development: bool, checks: &[Check]) -> Option<Check> {
+    let all = [
+        ("encryption", "encryption at rest"),
+        ("workers", "process isolation"),
+    ];
+    let lacking = all
+        .into_iter()
+        .filter(|(name, _)| !is_development && checks.iter().all(|check| check.check != *name));
+    let lacking: Vec<_> = lacking.map(|(_, words)| words).collect();
+    let advice = "set encryption.key_file, isolation: process and security.require_protection: true on every node";
+    (!lacking.is_empty()).then(|| {
+        Check::warn(
+            "protection",
+            format!("this production node has no {}", lacking.join(" and no ")),
+            advice,
+        )
+    })
 }
 
 fn connect(app: &App, checks: &mut Vec<Check>) -> Result<Client, CliError> {
@@ -257,6 +279,22 @@ fn certificate(node: &Node, now: Timestamp) -> Check {
 #[cfg(test)]
 mod tests {
     use super::{super::CheckStatus, *};
+
+    #[test]
+    fn production_node_is_told_which_protection_it_lacks() {
+        let found = |is_development, names: &[&'static str]| {
+            let checks: Vec<_> = names.iter().map(|name| Check::pass(*name, "")).collect();
+            protection(is_development, &checks).map(|check| check.found)
+        };
+        assert_eq!(
+            found(false, &["workers"]).unwrap(),
+            "this production node has no encryption at rest"
+        );
+        assert_eq!(
+            [found(true, &[]), found(false, &["workers", "encryption"])],
+            [None, None]
+        );
+    }
 
     #[test]
     fn clock_differences_are_reported() {

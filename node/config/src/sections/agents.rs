@@ -60,6 +60,8 @@ section! {
         max: AgentsMax = "auto", agents_max;
         /// Whether the first agent of an unknown tenant creates it.
         create_tenants: bool = "true", word;
+        /// The largest limit `memory_bytes` that an agent may have.
+        memory_bytes_max: usize = "256MiB", bytes(64 * MIB, 4 * GIB);
         /// Versions of an agent's program that are kept for a rollback.
         versions_kept: usize = "20", count(1, 1_000);
         /// Crashes within `restart_period` after which an agent is restarted; one more stops it.

@@ -153,6 +153,8 @@ section! {
         ca_provider: Option<KeyProvider> = "", keys::provider;
         /// Whether only signed deployments run.
         require_signed_deployment: bool = "true", word;
+        /// Whether this node, and each that joins, must have encryption at rest and process isolation.
+        require_protection: bool = "false", word;
         /// How long the node works without contact to a majority of the control nodes.
         isolation_max: Duration = "24h", duration(secs(5), hours(24 * 30));
         /// The cipher suites of the API.

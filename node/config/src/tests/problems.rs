@@ -373,7 +373,7 @@ error: unknown key `limits.memory`
 3 |   memory: 1MiB
   |   ^^^^^^ did you mean `memory_bytes`?
 
-error: `limits.memory_bytes` is out of range: `1TiB`, expected `64KiB` to `256MiB`
+error: `limits.memory_bytes` is out of range: `1TiB`, expected `64KiB` to `4GiB`
  --> node.yaml:2:17
   |
 2 |   memory_bytes: 1TiB

@@ -23,6 +23,8 @@ pub struct JoinRequest {
     pub mesh_request: Vec<u8>,
     /// PKCS#10 for its P-384 key.
     pub web_request: Vec<u8>,
+    /// Whether it has encryption at rest and process isolation, by its own word.
+    pub is_protected: bool,
 }
 
 impl JoinRequest {
@@ -35,6 +37,7 @@ impl JoinRequest {
             name: name.to_owned(),
             mesh_request,
             web_request,
+            is_protected: false,
         };
         let tag = hmac::sign(&proof_key(&token.key()), &request.proven());
         for (to, from) in request.proof.iter_mut().zip(tag.as_ref()) {
