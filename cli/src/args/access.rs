@@ -136,6 +136,20 @@ pub struct CreateApiKey {
     pub out: Option<PathBuf>,
 }
 
+/// The role of a group in a tenant.
+#[derive(Args, Debug)]
+pub struct GroupRole {
+    /// Name of the tenant
+    #[arg(add = complete::names(&resources::TENANT))]
+    pub name: String,
+    /// The group, such as web@shop
+    #[arg(long, add = complete::names(&resources::GROUP))]
+    pub group: String,
+    /// The role
+    #[arg(long, value_parser = ["administrator", "project-manager", "agent-designer", "operator", "viewer"])]
+    pub role: String,
+}
+
 /// `caxton tenant …`.
 #[derive(Subcommand, Debug)]
 pub enum TenantCommand {
@@ -162,6 +176,10 @@ pub enum TenantCommand {
         #[arg(long)]
         none: bool,
     },
+    /// Give a group of operators a role in a tenant
+    Grant(GroupRole),
+    /// Take a role in a tenant from a group
+    Revoke(GroupRole),
     /// Delete a tenant with its agents, messages, dead letters and secrets
     #[command(
         after_help = "The tenant is blocked at once. Its name is free when every member has erased its data."

@@ -41,8 +41,8 @@ use crate::{
 };
 
 pub use access::{
-    ApiKeyCommand, CreateApiKey, MakeCertificate, OperatorCommand, QuotaFlags, RevokeCommand,
-    RevokeOptions, SetOperator, TenantCommand,
+    ApiKeyCommand, CreateApiKey, GroupRole, MakeCertificate, OperatorCommand, QuotaFlags,
+    RevokeCommand, RevokeOptions, SetOperator, TenantCommand,
 };
 pub use agent::{
     AgentCommand, AgentRef, Delete, Freeze, KvCommand, Lang, ListAgents, Logs, NewAgent, Rollback,

@@ -139,7 +139,19 @@ impl From<IncidentOptions> for RevokeOptions {
 /// `caxton group …`.
 #[derive(Subcommand, Debug)]
 pub enum GroupCommand {
-    /// Add a remote agent to a group; for operators, use caxton operator set
+    /// Create, change or delete a team: a group of operators that belongs to a tenant
+    #[command(group = clap::ArgGroup::new("members").required(true))]
+    Set {
+        /// NAME@TENANT
+        group: String,
+        /// A member; repeatable. The list replaces the former one
+        #[arg(long = "operator", value_name = "NAME", value_delimiter = ',', group = "members", add = complete::names(&resources::OPERATOR))]
+        operators: Vec<String>,
+        /// Remove all members, which deletes the group with its roles
+        #[arg(long, group = "members")]
+        none: bool,
+    },
+    /// Add a remote agent to a group
     Add(GroupMember),
     /// Remove a remote agent from a group
     Delete(GroupMember),

@@ -10,9 +10,9 @@ use caxton_api::{
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use super::{App, confirm::Question, plain, report_done};
+use super::{App, agent::outcome, confirm::Question, plain, report_done};
 use crate::{
-    args::{QuotaFlags, TenantCommand},
+    args::{GroupRole, QuotaFlags, TenantCommand},
     client::{Client, Request},
     error::CliError,
     exit::Exit,
@@ -33,12 +33,39 @@ pub(super) async fn run(app: &App, command: TenantCommand) -> Result<Exit, CliEr
         TenantCommand::Quota { name, quota, none } => {
             bound(app, &client, &name, &quota, none).await?;
         }
+        TenantCommand::Grant(role) => set_role(app, &client, &role, Method::PUT, "has").await?,
+        TenantCommand::Revoke(role) => {
+            set_role(app, &client, &role, Method::DELETE, "no longer has").await?
+        }
         TenantCommand::Delete { name, yes } => delete(app, &client, &name, yes).await?,
         TenantCommand::Block { name, undo, yes } => {
             block(app, &client, &name, undo, yes).await?;
         }
     }
     Ok(Exit::Ok)
+}
+
+async fn set_role(
+    app: &App,
+    client: &Client,
+    args: &GroupRole,
+    method: Method,
+    done: &str,
+) -> Result<(), CliError> {
+    let GroupRole { name, group, role } = args;
+    let request = Request::new(
+        method,
+        paths::fill(paths::TENANT_ROLE, &[name, role, group]),
+    );
+    let answer = client.call_or_empty(request).await?;
+    outcome(
+        app,
+        &answer,
+        &sanitize(
+            &format!("group {group} {done} the role {role}@{name}"),
+            false,
+        ),
+    )
 }
 
 async fn look(client: &Client, name: &str) -> Result<Tenant, CliError> {

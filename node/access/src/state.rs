@@ -5,6 +5,7 @@
 //! - `logins`: passwords, and the keys of sessions of the console
 //! - `tenants`: tenants and quotas
 //! - `groups`: the groups of agents
+//! - `teams`: groups of operators that belong to a tenant, and the roles of groups
 //! - `policies`: policy documents
 //! - `revocations`: revoked tokens, agents and versions
 //! - `secrets`: sealed secrets, their bindings and grants
@@ -27,6 +28,7 @@ mod revocations;
 mod rows;
 mod secrets;
 mod table;
+mod teams;
 mod tenants;
 
 pub use external::{
@@ -40,6 +42,7 @@ pub use rows::RowError;
 pub(crate) use rows::{Class, Edited};
 pub use secrets::{ALL_AGENTS, AwsSource, Binding, Classification, PreviousValue, SecretRow};
 pub use table::Table;
+pub use teams::Team;
 pub use tenants::TenantRow;
 
 /// Who made a change, when and why.

@@ -351,6 +351,7 @@ pub const TENANT: Resource = Resource {
         column("BY", "created_by", Id).dropped(1),
         wide("QUOTA", "quota", Text),
         wide("USAGE", "usage", Text),
+        wide("ROLES", "roles", Text),
     ],
 };
 

@@ -29,7 +29,7 @@ pub use access::{
     AccessRevocation, ApiKey, CapabilityToken, ConsideredRule, EvaluatePolicies, Evaluated, Freeze,
     NewAccessRevocation, NewApiKey, NewDeployerKey, NewFreeze, NewOperatorCertificate, Operator,
     OperatorCertificate, OperatorSpec, Policy, PolicyApplied, PolicyDraft, PolicySpec,
-    ServiceToken, Tenant, TenantSpec,
+    ServiceToken, TeamSpec, Tenant, TenantSpec,
 };
 pub use agents::{
     Accepts, Agent, AgentSettings, AgentVersion, Canary, CanarySample, CanaryShare, Card, Change,

@@ -427,7 +427,9 @@ impl From<LimitError> for Failure {
                         .collect(),
                 )
             }
-            LimitError::OutOfRange { .. } | LimitError::Order { .. } => failure,
+            LimitError::Memory { .. }
+            | LimitError::OutOfRange { .. }
+            | LimitError::Order { .. } => failure,
         }
     }
 }

@@ -79,6 +79,7 @@ async fn every_change_needs_its_action_and_has_a_dry_run_and_an_audit_event() ->
     walk.change(step("delete_database", &["acme", "cache"]))
         .await?;
     Box::pin(operators(&mut walk, &home)).await?;
+    Box::pin(teams(&mut walk)).await?;
     Box::pin(incidents(&mut walk)).await?;
     Box::pin(devices(&mut walk, &nodes[0])).await?;
     Box::pin(cluster(&mut walk, &home)).await?;
@@ -305,6 +306,30 @@ async fn incidents(walk: &mut Walk) -> Result<()> {
         Ok((!tenants.to_string().contains("mistyped")).then_some(()))
     })
     .await
+}
+
+async fn teams(walk: &mut Walk) -> Result<()> {
+    call(
+        &walk.owner,
+        "PUT",
+        &fill(paths::TENANT, &["shop"]),
+        json!({}),
+    )
+    .await?;
+    call(
+        &walk.owner,
+        "PUT",
+        &fill(paths::OPERATOR, &["member"]),
+        json!({}),
+    )
+    .await?;
+    walk.change(step("set_team", &["shop", "web"]).json(&json!({"operators": ["member"]})))
+        .await?;
+    for id in ["grant_role", "revoke_role"] {
+        walk.change(step(id, &["shop", "viewer", "web@shop"]))
+            .await?;
+    }
+    Ok(())
 }
 
 async fn devices(walk: &mut Walk, node: &NodeProcess) -> Result<()> {

@@ -374,6 +374,11 @@ fn revocations() -> Vec<Row> {
         // There is no version with this number.
         revoke(Agent, stops, r#"{"deployment":"{tenant}/{agent}@999"}"#),
         row("DELETE", paths::TENANT, Thing("default", "none"), all).query("?dry_run=true"),
+        row("PUT", paths::TENANT_TEAM, Whole, all)
+            .parts(&["none", "web"])
+            .body(r#"{"operators":[]}"#),
+        row("PUT", paths::TENANT_ROLE, Whole, all).parts(&["none", "viewer", "staff"]),
+        row("DELETE", paths::TENANT_ROLE, Whole, all).parts(&["none", "viewer", "staff"]),
         row("POST", paths::TENANT_BLOCK, Tenant, stops).undone("DELETE", paths::TENANT_BLOCK),
         row("DELETE", paths::TENANT_BLOCK, Tenant, stops),
         row("POST", paths::FREEZE, Whole, Allowed::Roles("ao")).undone("DELETE", paths::FREEZE),

@@ -1,6 +1,9 @@
 //! The rows in the form in which decisions look them up. Only the entries of edited rows are made again.
 
-use std::sync::Arc;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use caxton_capabilities::{
     AccessSnapshot, Address, Issuers, Name, PrincipalFacts, Quota, Revoked, SharedMap, SharedSet,
@@ -9,7 +12,7 @@ use caxton_capabilities::{
 use caxton_config::identities::Identities;
 use caxton_policy::Directory;
 
-use super::{Access, OperatorRow, deployment, hook_sender, tenants::quota};
+use super::{Access, OperatorRow, RoleGrant, TenantRow, deployment, hook_sender, tenants::quota};
 use crate::api_keys::ListedKeys;
 
 /// What follows from the committed rows.
@@ -26,6 +29,8 @@ pub(crate) struct Index {
     revoked_tokens: Revoked,
     pub(super) blocked_tenants: SharedSet<TenantId>,
     quotas: SharedMap<TenantId, Quota>,
+    /// The roles of each group in all tenants.
+    group_roles: Arc<BTreeMap<String, BTreeSet<RoleGrant>>>,
 }
 
 /// Two states with the same rows are equal, also if the edits of one are not indexed yet.
@@ -37,14 +42,25 @@ impl PartialEq for Index {
 
 impl Eq for Index {}
 
-fn operator_facts(row: &OperatorRow) -> PrincipalFacts {
+impl Index {
+    pub(super) fn roles_of(&self, row: &OperatorRow) -> BTreeSet<RoleGrant> {
+        let of_groups = row
+            .groups
+            .iter()
+            .filter_map(|group| self.group_roles.get(group));
+        of_groups.flatten().chain(&row.roles).cloned().collect()
+    }
+}
+
+fn operator_facts(row: &OperatorRow, index: &Index) -> PrincipalFacts {
+    let roles = index.roles_of(row);
     PrincipalFacts {
         groups: row.groups.iter().map(|one| one.as_str().into()).collect(),
-        roles: (row.roles.iter())
+        roles: (roles.iter())
             .filter(|held| held.tenant.is_none())
             .map(|held| held.role)
             .collect(),
-        tenant_roles: (row.roles.iter())
+        tenant_roles: (roles.iter())
             .filter_map(|held| Some((held.role, held.tenant.clone()?)))
             .collect(),
         ..PrincipalFacts::default()
@@ -56,7 +72,8 @@ impl Access {
     pub(crate) fn index(&self) -> Index {
         let mut index = self.index.clone();
         self.index_keys(&mut index);
-        self.index_operators(&mut index);
+        let changed_groups = self.index_group_roles(&mut index);
+        self.index_operators(&mut index, &changed_groups);
         for (name, _, row) in self.tenants.edits() {
             let is_blocked = row.is_some_and(|row| row.blocked.is_some());
             index.blocked_tenants.set(name, is_blocked);
@@ -96,16 +113,45 @@ impl Access {
         }
     }
 
+    /// Returns the groups whose roles have changed.
+    fn index_group_roles(&self, index: &mut Index) -> BTreeSet<String> {
+        let mut changed = BTreeSet::new();
+        for (_, before, row) in self.tenants.edits() {
+            let [before, after] = [before, row].map(|row: Option<&TenantRow>| {
+                row.map(|row| row.group_roles.clone()).unwrap_or_default()
+            });
+            for held in before.symmetric_difference(&after) {
+                let (all, (group, role)) = (Arc::make_mut(&mut index.group_roles), held);
+                let roles = all.entry(group.clone()).or_default();
+                if after.contains(held) {
+                    roles.insert(role.clone());
+                } else if roles.remove(role) && roles.is_empty() {
+                    all.remove(group);
+                }
+                changed.insert(group.clone());
+            }
+        }
+        changed
+    }
+
     /// Webhooks send as operators, so policies know both by these facts.
-    fn index_operators(&self, index: &mut Index) {
+    fn index_operators(&self, index: &mut Index, changed_groups: &BTreeSet<String>) {
         let hooks = self.hooks.edits();
         let senders: Vec<Name> = hooks
             .filter_map(|(name, _, _)| hook_sender(&name.agent))
             .collect();
         let operators = self.operators.edits().map(|(name, _, _)| name);
-        for name in operators.chain(&senders) {
+        let all = self
+            .operators
+            .iter()
+            .take_while(|_| !changed_groups.is_empty());
+        let members = all.filter(|(_, row)| !row.groups.is_disjoint(changed_groups));
+        for name in operators
+            .chain(&senders)
+            .chain(members.map(|(name, _)| name))
+        {
             let row = self.operators.get(name);
-            let facts = row.map(operator_facts).or_else(|| {
+            let facts = row.map(|row| operator_facts(row, index)).or_else(|| {
                 let (address, hook) = self.hook_of_sender(name)?;
                 Some(PrincipalFacts {
                     tenant: Some(address.tenant.clone()),

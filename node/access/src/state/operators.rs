@@ -22,7 +22,7 @@ const IDENTITIES_MAX: usize = 16;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct RoleGrant {
-    pub(crate) role: Role,
+    pub role: Role,
     pub tenant: Option<TenantId>,
 }
 

@@ -1,6 +1,6 @@
 //! Tenants, their quotas and their owners.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use caxton_capabilities::{Address, Name, Quota, TenantId};
 use serde::{Deserialize, Serialize};
@@ -31,6 +31,9 @@ pub struct TenantRow {
     /// Set while the nodes erase its data. It is blocked meanwhile.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deleting: Option<ChangeRecord>,
+    /// Groups of operators, each with a role in this tenant.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub group_roles: BTreeSet<(String, RoleGrant)>,
 }
 
 impl Access {
@@ -63,6 +66,7 @@ impl Access {
             made,
             blocked: None,
             deleting: None,
+            group_roles: BTreeSet::new(),
         };
         self.tenants.insert(name.clone(), row);
         Ok(true)
@@ -137,6 +141,7 @@ impl Access {
         }
         self.delete_rows_of(name);
         self.tenants.remove(name);
+        self.delete_teams_of(name);
         // SECURITY: these roles would apply to a later tenant of the same name.
         let is_own = |grant: &RoleGrant| grant.tenant.as_ref() == Some(name);
         let holders = self

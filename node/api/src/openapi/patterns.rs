@@ -46,6 +46,7 @@ const KEY: &str = "^[!-~]{1,128}$";
 const ROLE: &str = "^(administrator|project-manager|agent-designer|operator|viewer)(@[a-z0-9][a-z0-9-]{1,62}[a-z0-9])?$";
 const TOPIC: &str = "^[a-z0-9][a-z0-9._-]{0,63}$";
 const GROUP: &str = "^[!-~]{1,64}$";
+const ROLE_NAME: &str = "^(administrator|project-manager|agent-designer|operator|viewer)$";
 /// A time as in `reply_by`: RFC 3339 in UTC.
 const TIME: &str = r"^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(\.[0-9]{1,9})?Z$";
 /// A key of an agent. The parser limits the bytes, the pattern the characters.
@@ -100,6 +101,10 @@ const PARAMETERS: &[(&str, &str, &str)] = &[
     ("", "run", MESSAGE),
     ("", "approval", APPROVAL),
     ("get_group", "group", GROUP),
+    ("grant_role", "group", GROUP),
+    ("revoke_role", "group", GROUP),
+    ("", "team", NAME),
+    ("", "role", ROLE_NAME),
     ("", "group", NAME),
     ("", "tenant", NAME),
     ("", "operator", NAME),
@@ -148,6 +153,7 @@ const FIELDS: &[(&str, &str, &str)] = &[
     ("NewApiKey", "operator", NAME),
     ("OperatorSpec", "roles", ROLE),
     ("OperatorSpec", "groups", GROUP),
+    ("TeamSpec", "operators", NAME),
     ("Deployment", "source", SOURCE),
     ("Deployment", "services", NAME),
     ("SendMessage", "to", AGENT_OR_ENTITY),

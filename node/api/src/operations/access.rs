@@ -3,7 +3,7 @@
 #![expect(missing_docs, reason = "the rows describe the paths")]
 
 use caxton_audit::EventType::{
-    AgentRestored, AgentRevoked, CertificateIssued, Frozen, KeyCreated, KeyRevoked,
+    AgentRestored, AgentRevoked, CertificateIssued, Frozen, GroupUpdated, KeyCreated, KeyRevoked,
     OperatorRestored, OperatorRevoked, OperatorUpdated, PasswordChanged, PolicyRemoved,
     PolicyUpdated, ResourceCreated, ResourceDeleted, SessionOpened, SessionRenewed, TenantBlocked,
     TenantUnblocked, TenantUpdated, TokenRevoked, Unfrozen,
@@ -23,7 +23,7 @@ use crate::{
         EvaluatePolicies, Evaluated, Freeze as FreezeState, Incident, NewAccessRevocation,
         NewApiKey, NewConsoleLink, NewDeployerKey, NewFreeze, NewOperatorCertificate, NewPassword,
         Operator, OperatorCertificate, OperatorSpec, Policy, PolicyApplied, PolicySpec, Reinstated,
-        SecondFactor, ServiceToken, Tenant, TenantSpec,
+        SecondFactor, ServiceToken, TeamSpec, Tenant, TenantSpec,
     },
 };
 
@@ -42,6 +42,8 @@ pub const API_KEYS: &str = "/api/v1/api-keys";
 pub const TENANTS: &str = "/api/v1/tenants";
 pub const TENANT: &str = "/api/v1/tenants/{tenant}";
 pub const TENANT_BLOCK: &str = "/api/v1/tenants/{tenant}/block";
+pub const TENANT_TEAM: &str = "/api/v1/tenants/{tenant}/teams/{team}";
+pub const TENANT_ROLE: &str = "/api/v1/tenants/{tenant}/roles/{role}/groups/{group}";
 pub const POLICIES: &str = "/api/v1/policies";
 pub const POLICIES_EVALUATE: &str = "/api/v1/policies/evaluate";
 pub const POLICY: &str = "/api/v1/policies/{policy}";
@@ -213,11 +215,39 @@ fn access() -> Vec<Operation> {
             .status(422, OUT_OF_BOUNDS),
         delete("delete_tenant", TENANT)
             .doc("Deletes a tenant with its agents, messages, dead letters, secrets, models, tools, databases and webhooks.\n\n\
-                 It is blocked at once, and has the state `deleting` until every member has erased its data.")
-            .needs(ClusterAdmin, Target::Cluster)
+                 It is blocked at once, and has the state `deleting` until every member has erased its data. \
+                 Its owner needs `tenant-admin` on it, and any other caller `cluster-admin`.")
+            .access(Access::OneOf(&[TenantAdmin, ClusterAdmin]))
             .changes(&[ResourceDeleted])
             .at(Responder::Leader)
             .json::<Tenant>(202, "The tenant is being deleted")
+            .status(409, READ_ONLY),
+        put("set_team", TENANT_TEAM)
+            .doc("Sets the operators of the group `TEAM@TENANT`.\n\n\
+                 The tenant's owner needs `tenant-admin` on it. Any other caller needs `cluster-admin`, and so \
+                 does the owner if a policy names the group.")
+            .access(Access::OneOf(&[TenantAdmin, ClusterAdmin]))
+            .changes(&[GroupUpdated])
+            .at(Responder::Leader)
+            .body::<TeamSpec>()
+            .status(204, "The team has these members")
+            .status(409, READ_ONLY),
+        put("grant_role", TENANT_ROLE)
+            .doc("Gives a group of operators a role in a tenant.\n\n\
+                 The tenant's owner needs `tenant-admin` on it. Any other caller needs `cluster-admin`, and so \
+                 does the owner for the role `administrator`.")
+            .access(Access::OneOf(&[TenantAdmin, ClusterAdmin]))
+            .changes(&[TenantUpdated])
+            .at(Responder::Leader)
+            .status(204, "The group has the role")
+            .status(409, READ_ONLY),
+        delete("revoke_role", TENANT_ROLE)
+            .doc("Takes a role in a tenant from a group.")
+            .access(Access::OneOf(&[TenantAdmin, ClusterAdmin]))
+            .changes(&[TenantUpdated])
+            .at(Responder::Leader)
+            .limit(LimitClass::Emergency)
+            .status(204, "The group no longer has the role")
             .status(409, READ_ONLY),
         post("block_tenant", TENANT_BLOCK)
             .doc("Blocks a tenant.\n\n\

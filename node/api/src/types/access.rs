@@ -187,6 +187,12 @@ pub struct Tenant {
     pub quota: BTreeMap<String, u64>,
     /// Current use on this node, by the names of the quotas.
     pub usage: BTreeMap<String, u64>,
+    /// The roles that groups have in it, each as `GROUP ROLE`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub roles: Vec<String>,
+    /// Its teams, with their operators. Not in lists.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub teams: BTreeMap<String, Vec<String>>,
     /// When the tenant was created.
     pub created_at: String,
     /// Who created the tenant.
@@ -201,6 +207,15 @@ pub struct TenantSpec {
     /// Quotas by name, as `Tenant` lists them; without a quota only the limits of the node apply.
     #[serde(default, deserialize_with = "whole::map")]
     pub quota: BTreeMap<String, u64>,
+}
+
+/// The members of a team.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct TeamSpec {
+    /// Names of operators. Without any the team is deleted, with its roles.
+    pub operators: Vec<String>,
 }
 
 /// A policy document in force.

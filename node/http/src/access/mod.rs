@@ -11,6 +11,7 @@ pub(super) mod policies;
 pub(super) mod questions;
 pub(super) mod revocations;
 pub(crate) mod summary;
+pub(super) mod teams;
 pub(super) mod tenants;
 pub(super) mod tokens;
 

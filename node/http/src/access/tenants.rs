@@ -6,7 +6,7 @@ use std::{
 };
 
 use axum::{Json, http::StatusCode};
-use caxton_access::state::{TenantRow, of_tenant};
+use caxton_access::state::{Access, Team, TenantRow, of_tenant};
 use caxton_actors::{
     gateway::AgentPort,
     ports::{AgentRecord, Ledger as _, unix_ms},
@@ -20,7 +20,7 @@ use caxton_api::{
 use caxton_capabilities::{PolicyAction, ResourceId, TenantId};
 use caxton_cluster::directory;
 
-use super::{change_record, erasure, missing};
+use super::{change_record, erasure, missing, teams::permit_owner};
 use crate::{
     access::saved,
     app::App,
@@ -70,7 +70,27 @@ pub(crate) fn find_tenant(node: &Permitted, tenant: &TenantId) -> Answer<Tenant>
     if row.is_none() && !agents.begun.contains_key(tenant) {
         return Err(missing("tenant", tenant.as_str()));
     }
-    Ok(shape(tenant, row, &agents, node))
+    Ok(Tenant {
+        teams: teams(&in_force.access, tenant),
+        ..shape(tenant, row, &agents, node)
+    })
+}
+
+fn teams(access: &Access, tenant: &TenantId) -> BTreeMap<String, Vec<String>> {
+    let mut teams = BTreeMap::<_, Vec<_>>::new();
+    for (operator, row) in access.operators.iter() {
+        for group in row
+            .groups
+            .iter()
+            .filter(|group| group.parse().is_ok_and(|team: Team| team.tenant == *tenant))
+        {
+            teams
+                .entry(group.clone())
+                .or_default()
+                .push(operator.to_string());
+        }
+    }
+    teams
 }
 
 pub(crate) async fn set_tenant(call: &Call) -> Answer<Plan<'_>> {
@@ -90,7 +110,8 @@ pub(crate) async fn set_tenant(call: &Call) -> Answer<Plan<'_>> {
 }
 
 pub(crate) async fn delete_tenant(call: &Call) -> Answer<Plan<'_>> {
-    let (node, tenant): (_, TenantId) = (call.node()?, call.name("tenant")?);
+    let tenant: TenantId = call.name("tenant")?;
+    let node = permit_owner(call, &tenant, false).await?;
     let access = call.context.access();
     let external = [
         (of_tenant(&access.secrets, &tenant).count(), "secret"),
@@ -107,7 +128,7 @@ pub(crate) async fn delete_tenant(call: &Call) -> Answer<Plan<'_>> {
         .map(|(count, what)| counted(count, what))
         .join(", ");
     let effect = format!(
-        "deletes tenant {tenant}: {agents} with their entities, keys, messages and dead letters, {external}, and all roles in it"
+        "deletes tenant {tenant}: {agents} with their entities, keys, messages and dead letters, {external}, its teams, and all roles in it"
     );
     let (record, changed) = (change_record(node, None)?, tenant.clone());
     let edit = Edit::new(effect, move |access| {
@@ -226,6 +247,12 @@ fn shape(
             .and_then(|deletion| Some(erasure::pending(node, &deletion)?.to_string())),
         quota: row.map(|row| row.quota.clone()).unwrap_or_default(),
         usage: agents.usage(tenant, node),
+        roles: row
+            .iter()
+            .flat_map(|row| &row.group_roles)
+            .map(|(group, held)| format!("{group} {}", held.role))
+            .collect(),
+        teams: BTreeMap::new(),
         created_at: rfc3339_ms(made),
         created_by: row.map_or_else(|| "node".to_owned(), |row| row.made.by.clone()),
     }

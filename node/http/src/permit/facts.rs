@@ -90,7 +90,12 @@ impl HandlerContext {
         let operators = &in_force.access.operators;
         let row = operators.get(&caller.key_owner.operator);
         row.map_or_else(Vec::new, |row| {
-            row.roles.iter().map(ToString::to_string).collect()
+            in_force
+                .access
+                .roles_of(row)
+                .iter()
+                .map(ToString::to_string)
+                .collect()
         })
     }
 
