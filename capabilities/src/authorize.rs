@@ -216,9 +216,27 @@ impl Trust {
                 ..request.context
             };
         }
+        let sender = principal.as_agent();
+        let receiver = match &right.resource {
+            Resource::Agent(address) => Some(address),
+            _ => None,
+        };
+        let class = match sender {
+            Some(agent) => self.snapshot.sent_class(agent),
+            // What an operator or the node sends has the class of its receiver.
+            None => receiver
+                .and_then(|agent| self.snapshot.class(agent))
+                .map(|class| class.holds.as_str()),
+        };
+        request.context.classification = class.map(Arc::from);
         let rule = ruled(self.policies.decide(&request))?;
         if let Some(reason) = self.snapshot.refuses_right(right) {
             return Err(Refusal::Restricted(reason));
+        }
+        if let (Some(sender), Some(receiver)) = (sender, receiver)
+            && !self.snapshot.may_flow(sender, receiver)
+        {
+            return Err(Refusal::Restricted(Reason::Classified));
         }
         if !self.policies.looks_at_context(&request) {
             self.ways.put(principal, right, &rule);

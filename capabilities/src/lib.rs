@@ -20,6 +20,7 @@ pub mod cache;
 #[path = "../tests/tokens/cast.rs"]
 mod cast;
 pub mod caveat;
+mod class;
 pub mod contact;
 pub mod deployed;
 pub mod digest;
@@ -65,6 +66,7 @@ pub use approval::{ApprovalTerms, CallFacts};
 pub use authorize::{Denied, ExternalCaller, Permit, Refusal, Said, Speech, Trust};
 pub use cache::{TokenCache, TokenDigest};
 pub use caveat::{Audience, Audiences, CaveatError, Caveats, Performatives, Rate};
+pub use class::{AgentClass, Classification};
 pub use contact::ContactDeadline;
 pub use deployed::{AgentKeys, CHANCE_BYTES, Deployed};
 pub use digest::Digest;

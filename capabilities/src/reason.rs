@@ -77,6 +77,8 @@ reasons! {
     NoReply = "no-reply", "the message was accepted, but no reply arrived in time";
     DryRun = "dry-run", "the request only asked what it would do";
     Unlocked = "unlocked", "a password was unlocked";
+    Classified = "classified", "the message has a higher class than its receiver";
+    Declassifies = "declassifies", "the agent may declassify, so its deployment also needs `tenant-admin`";
 }
 
 impl Reason {

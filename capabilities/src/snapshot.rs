@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use crate::{
+    class::AgentClass,
     id::{Address, Name, Principal, TenantId},
     issuers::{Issuers, Revoked},
     reason::Reason,
@@ -42,6 +43,8 @@ pub struct AccessSnapshot {
     pub operators: SharedMap<Name, Arc<PrincipalFacts>>,
     /// Groups of agents, and so of their entities. An agent that is not listed has none.
     pub agents: SharedMap<Address, Arc<PrincipalFacts>>,
+    /// The classes that agents were given.
+    pub classes: SharedMap<Address, AgentClass>,
     /// Revoked operators.
     pub revoked_operators: SharedSet<Name>,
     /// Revoked agents and entities, which neither send nor receive.
@@ -68,6 +71,7 @@ impl AccessSnapshot {
             epoch: 1,
             operators: SharedMap::default(),
             agents: SharedMap::default(),
+            classes: SharedMap::default(),
             revoked_operators: SharedSet::default(),
             revoked_agents: SharedSet::default(),
             revoked_versions: SharedSet::default(),

@@ -139,7 +139,7 @@ impl Gateway {
     }
 
     /// The reason of a program's fault, for the sender of the message. It can name the program's functions: only agents of
-    /// its tenant and operators who may read its log receive it. Others receive the kind of the fault.
+    /// its tenant that it may send to, and operators who may read its log, receive it. Others receive the kind of the fault.
     pub(crate) fn reason_for_sender(
         &self,
         port: &AgentPort,
@@ -154,10 +154,14 @@ impl Gateway {
     }
 
     fn may_read_faults(&self, port: &AgentPort, sender: &Principal) -> bool {
+        let trust = self.0.parts.trust.now();
         match sender {
-            Principal::Agent(address) => address.tenant == port.address.tenant,
+            Principal::Agent(address) => {
+                address.tenant == port.address.tenant
+                    && trust.snapshot().may_flow(&port.address, address)
+            }
             Principal::Operator(_) => {
-                let (trust, now) = (self.0.parts.trust.now(), self.now());
+                let (class, now) = (trust.snapshot().class(&port.address), self.now());
                 let owner = match &port.owner {
                     Principal::Operator(name) => Some(name.clone()),
                     Principal::Agent(_) | Principal::Node => None,
@@ -169,7 +173,10 @@ impl Gateway {
                         owner,
                         ..PolicyResource::new(ResourceId::Agent(port.address.clone()))
                     },
-                    context: PolicyContext::at(now),
+                    context: PolicyContext {
+                        classification: class.map(|class| class.holds.as_str().into()),
+                        ..PolicyContext::at(now)
+                    },
                 };
                 trust.decide(&request, now).is_ok()
             }

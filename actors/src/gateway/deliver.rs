@@ -216,6 +216,7 @@ impl Gateway {
             ..RouteRequest::of(envelope)
         };
         self.route(&route_request, now)
+            .and_then(|routed| self.refuse_call_upward(envelope).map(|()| routed))
             .map_err(|reason| self.not_sent(&route_request, Some(envelope.trace.trace), reason))
     }
 

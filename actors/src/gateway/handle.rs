@@ -406,6 +406,9 @@ impl Gateway {
         if envelope.is_part() && self.0.traced_streams.omits(envelope, &step) {
             return;
         }
+        let Some(step) = self.without_restricted(envelope, step) else {
+            return;
+        };
         let hop = Hop {
             trace: envelope.trace.trace,
             message: envelope.id,

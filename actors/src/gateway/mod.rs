@@ -14,6 +14,7 @@ mod authority;
 pub(crate) mod backlog;
 mod calls;
 mod cancel;
+mod classes;
 mod core;
 mod decision;
 mod deliver;

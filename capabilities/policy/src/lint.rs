@@ -18,7 +18,7 @@ use crate::{
     document::PolicyDocument,
     load::{Read, Rule, builtin, check, read, schema, validate, zones},
     problem::{Position, Problem, shown},
-    reads::asks_more_of_agents,
+    reads::{asks_more_of_agents, impossible_contexts},
     schema::groups_of,
 };
 
@@ -245,7 +245,12 @@ fn alone(rules: &[&Rule], known: Option<&Known>, lints: &mut Vec<Lint>) {
                 "the rule reads owners, roles or tags, which requests by agents do not have";
             lints.push(Lint::of(Code::UnknownFact, rule, message));
         }
-        for message in rule.policy.entity_literals().iter().filter_map(misnamed) {
+        let named = rule.policy.entity_literals();
+        for message in named
+            .iter()
+            .filter_map(misnamed)
+            .chain(impossible_contexts(body))
+        {
             lints.push(Lint::of(Code::NeverApplies, rule, &message));
         }
         if let Some(known) = known {
@@ -421,7 +426,7 @@ mod tests {
         check(
             "@id(\"one\") permit (principal is Operator, action == Action::\"read\", resource is Agent) when { resource has owner };
              @id(\"two\") permit (principal is Operator, action == Action::\"read\", resource is Agent) when { context has risk };
-             @id(\"three\") forbid (principal, action == Action::\"read\", resource) when { context has risk && context.risk > 90 };",
+             @id(\"three\") forbid (principal, action == Action::\"read\", resource) when { context has size && context.size > 90 };",
             &[],
         );
     }
@@ -488,6 +493,37 @@ mod tests {
              @id(\"two\") forbid (principal is ApiKey, action in Action::\"run\", resource);",
             &[("one", "CX-POL-005")],
         );
+    }
+
+    #[test]
+    fn condition_on_an_unknown_class_or_a_risk_can_never_apply() {
+        let never = [("one", "CX-POL-006")].as_slice();
+        for (condition, expected) in [
+            (
+                r#"context has classification && context.classification == "restricted""#,
+                [].as_slice(),
+            ),
+            (
+                r#"context has classification && context.classification == "Restricted""#,
+                never,
+            ),
+            (
+                r#"context has classification && "secret" != context.classification"#,
+                never,
+            ),
+            (
+                r#"context has classification && ["public", "secret"].contains(context.classification)"#,
+                never,
+            ),
+            ("context has risk && context.risk > 90", never),
+        ] {
+            check(
+                &format!(
+                    r#"@id("one") forbid (principal is Agent, action, resource) when {{ {condition} }};"#
+                ),
+                expected,
+            );
+        }
     }
 
     #[test]

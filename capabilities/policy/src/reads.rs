@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use caxton_capabilities::{PolicyAction, Role};
+use caxton_capabilities::{Classification, PolicyAction, Role};
 use cedar_policy::pst::{
     ActionConstraint, BinaryOp, Clause, EntityOrSlot, EntityType, EntityUID, Expr, Literal,
     PrincipalConstraint, ResourceConstraint, Template, Var,
@@ -144,6 +144,38 @@ pub(crate) fn asks_more_of_agents(policy: &Template) -> bool {
         children(expression, &mut open);
     }
     false
+}
+
+/// Why conditions on the context can never hold: nodes set no risk, and only the known classes.
+pub(crate) fn impossible_contexts(policy: &Template) -> BTreeSet<String> {
+    let is_class = |one: &Expr| matches!(one, Expr::GetAttr { expr, attr } if is_context(expr) && attr == "classification");
+    let (mut found, mut open): (_, Vec<&Expr>) =
+        (BTreeSet::new(), policy.clauses().iter().map(body).collect());
+    while let Some(expression) = open.pop() {
+        let mut compared = Vec::new();
+        match expression {
+            Expr::GetAttr { expr, attr } if is_context(expr) && attr == "risk" => {
+                found.insert("no request has `context.risk`".to_owned());
+            }
+            Expr::BinaryOp { left, right, .. } if is_class(left) => compared.push(&**right),
+            Expr::BinaryOp { left, right, .. } if is_class(right) => compared.push(&**left),
+            _ => {}
+        }
+        while let Some(other) = compared.pop() {
+            match other {
+                Expr::Literal(Literal::String(word)) if word.parse::<Classification>().is_err() => {
+                    found.insert(format!(
+                        "no request has the class \"{word}\": write one of {}",
+                        Classification::WORDS.join(", ")
+                    ));
+                }
+                Expr::Set(_) => children(other, &mut compared),
+                _ => {}
+            }
+        }
+        children(expression, &mut open);
+    }
+    found
 }
 
 /// Whether an expression is a role, or a set with one.

@@ -33,6 +33,7 @@ impl Trust {
         let external =
             |kind, name: &str| ResourceId::External(kind, agent.tenant.clone(), name.into());
         let mut context = PolicyContext::at(now);
+        context.classification = self.snapshot.sent_class(agent).map(Arc::from);
         let (action, resource) = match call {
             CallFacts::Http { target, .. } => {
                 let origin = target.origin.to_string();

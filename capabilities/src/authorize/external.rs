@@ -49,7 +49,8 @@ impl Trust {
         Ok(allowed.behalf().cloned().collect())
     }
 
-    /// Checks that policies permit `agent`, and each of `behalf`, to do `action` to `resource`.
+    /// Checks that policies permit `agent`, and each of `behalf`, to do `action` to `resource`. `classification` is that of a
+    /// secret; other requests have the agent's.
     ///
     /// # Errors
     /// One of them is not permitted, or this copy is out of date.
@@ -66,7 +67,9 @@ impl Trust {
             action,
             resource: PolicyResource::new(resource),
             context: PolicyContext {
-                classification: classification.map(Arc::from),
+                classification: classification
+                    .or_else(|| self.snapshot.sent_class(agent))
+                    .map(Arc::from),
                 ..PolicyContext::at(now)
             },
         };

@@ -57,6 +57,8 @@ pub enum AgentCommand {
         #[command(flatten)]
         placement: super::PlacementFlags,
     },
+    /// Give an agent the class of its data; it can be set before the first deployment
+    Classify(ClassifyAgent),
     /// Revoke an agent or entity: it neither sends nor receives, and the session of a remote agent ends
     Revoke {
         /// The agent.
@@ -76,6 +78,23 @@ pub enum AgentCommand {
     #[command(flatten)]
     Device(super::DeviceCommand),
 }
+
+/// `caxton agent classify`.
+#[derive(Args, Debug)]
+pub struct ClassifyAgent {
+    /// The agent.
+    #[command(flatten)]
+    pub agent: AgentRef,
+    /// The class of what it stores and sends, and the highest that it receives
+    #[arg(value_parser = CLASSES)]
+    pub class: String,
+    /// A lower class for what it sends: you trust its program to leave out the rest
+    #[arg(long, value_name = "CLASS", value_parser = CLASSES)]
+    pub declassify_to: Option<String>,
+}
+
+/// The classes of data, from the lowest.
+pub(super) const CLASSES: [&str; 4] = ["public", "internal", "confidential", "restricted"];
 
 /// The agent that a command is about.
 #[derive(Args, Clone, Debug)]

@@ -87,7 +87,7 @@ pub struct SetSecret {
     #[arg(long = "database", value_name = "URL")]
     pub databases: Vec<String>,
     /// How it is protected [default: confidential]
-    #[arg(long, value_name = "LEVEL", ignore_case = true, value_parser = ["public", "internal", "confidential", "restricted"])]
+    #[arg(long, value_name = "LEVEL", ignore_case = true, value_parser = super::agent::CLASSES)]
     pub classification: Option<String>,
 }
 

@@ -226,6 +226,9 @@ pub struct SendArgs {
     /// Media type of the content; detected if absent
     #[arg(long, value_name = "TYPE")]
     pub content_type: Option<String>,
+    /// The class of the content; an agent of a lower class does not receive it
+    #[arg(long, value_name = "CLASS", value_parser = super::agent::CLASSES)]
+    pub classification: Option<String>,
     /// Wait for the reply
     #[arg(long)]
     pub wait: bool,
@@ -282,6 +285,9 @@ pub struct PublishArgs {
     /// Media type of the content; detected if absent
     #[arg(long, value_name = "TYPE")]
     pub content_type: Option<String>,
+    /// The class of the content; an agent of a lower class does not receive it
+    #[arg(long, value_name = "CLASS", value_parser = super::agent::CLASSES)]
+    pub classification: Option<String>,
     /// Delivery guarantee; at-least-once survives a crash
     #[arg(long, value_name = "MODE", value_parser = ["at-most-once", "at-least-once"])]
     pub delivery: Option<String>,

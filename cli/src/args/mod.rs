@@ -45,8 +45,8 @@ pub use access::{
     RevokeCommand, RevokeOptions, SetOperator, TenantCommand,
 };
 pub use agent::{
-    AgentCommand, AgentRef, Delete, Freeze, KvCommand, Lang, ListAgents, Logs, NewAgent, Rollback,
-    SetKey, SubscriptionCommand, TimerCommand,
+    AgentCommand, AgentRef, ClassifyAgent, Delete, Freeze, KvCommand, Lang, ListAgents, Logs,
+    NewAgent, Rollback, SetKey, SubscriptionCommand, TimerCommand,
 };
 pub use audit::{AuditCommand, EventFilter, VerifyAudit};
 pub use backup::{Backup, Restore};

@@ -24,6 +24,7 @@ const VERBS: [(&str, &[&str]); 4] = [
 /// The commands that get `--dry-run` here. The client passes it on to the node. `agent deploy`, `policy apply` and the
 /// commands for dead letters have flags of their own, with other results.
 const CHANGING: &[&str] = &[
+    "agent classify",
     "agent delete",
     "agent freeze",
     "agent kv delete",

@@ -2,7 +2,7 @@
 
 use caxton_api::{
     paths,
-    types::{Agent, AgentVersion, Rollback as RollbackTo, Unpin},
+    types::{Agent, AgentVersion, Classify, Rollback as RollbackTo, Unpin},
 };
 use caxton_capabilities::Reason;
 use reqwest::Method;
@@ -13,7 +13,7 @@ use super::{
     suggest_agent, watched,
 };
 use crate::{
-    args::{AgentCommand, AgentRef, Delete, ListAgents, PlacementFlags, Rollback},
+    args::{AgentCommand, AgentRef, ClassifyAgent, Delete, ListAgents, PlacementFlags, Rollback},
     client::{Client, Request},
     error::CliError,
     exit::Exit,
@@ -55,6 +55,7 @@ pub(super) async fn run(app: &App, command: AgentCommand) -> Result<Exit, CliErr
         AgentCommand::Revoke { agent, options } => {
             super::revoke::agent(app, &agent.name, options.into()).await
         }
+        AgentCommand::Classify(args) => classify(app, args).await,
         AgentCommand::Reinstate(agent) => reinstate(app, &agent).await,
         AgentCommand::Freeze(args) => freeze::run(app, args).await,
         AgentCommand::Device(command) => super::device::run(app, command).await,
@@ -74,6 +75,39 @@ async fn delete(app: &App, args: &Delete) -> Result<Exit, CliError> {
     match question.send(app, &client, request).await {
         Ok(answer) => outcome(app, &answer, &format!("{name} deleted"))?,
         Err(error) => return Err(suggest_agent(&client, name, error).await),
+    }
+    Ok(Exit::Ok)
+}
+
+async fn classify(app: &App, args: ClassifyAgent) -> Result<Exit, CliError> {
+    let (client, name) = (app.client()?, &args.agent.name);
+    let sends = args
+        .declassify_to
+        .as_ref()
+        .map_or_else(String::new, |lower| {
+            format!(", and what it sends is {lower}")
+        });
+    let done = format!("{name} is {}{sends}", args.class);
+    let body = Classify {
+        classification: args.class,
+        declassifies_to: args.declassify_to,
+    };
+    let request = Request::new(
+        Method::PUT,
+        path_of(&client, &args.agent, paths::AGENT_CLASS)?,
+    );
+    outcome(
+        app,
+        &client.call_or_empty(request.json(&body)?).await?,
+        &done,
+    )?;
+    let found = client
+        .call::<Agent>(Request::get(path_of(&client, &args.agent, paths::AGENT)?))
+        .await;
+    if found.is_err_and(|error| error.exit == Exit::NotFound) {
+        app.terminal.hint(&format!(
+            "no agent is named {name} yet: the class applies when one is deployed"
+        ));
     }
     Ok(Exit::Ok)
 }

@@ -125,6 +125,8 @@ fn plan_lists_the_changes() {
         idle_after_ms: None,
         remote: None,
         suspended_code: None,
+        classification: None,
+        declassifies_to: None,
         waiting: 0,
         waits_for: None,
         paused_for: None,

@@ -98,6 +98,7 @@ fn agent_arguments(command: &mut Command) -> Vec<&mut String> {
                 | KvCommand::Delete { agent, .. },
             ) => vec![&mut agent.name],
             AgentCommand::Kv(KvCommand::Set(args)) => vec![&mut args.agent.name],
+            AgentCommand::Classify(args) => vec![&mut args.agent.name],
             AgentCommand::Delete(args) => vec![&mut args.agent.name],
             AgentCommand::Rollback(args) => vec![&mut args.agent.name],
             AgentCommand::Logs(args) => args.agents.iter_mut().collect(),

@@ -198,6 +198,7 @@ fn message(args: &SendArgs, file: Option<Vec<u8>>, tenant: &str) -> Result<SendM
             .clone()
             .or_else(|| args.queue.then(|| "at-least-once".to_owned())),
         queue: args.queue,
+        classification: args.classification.clone(),
         idempotency_key: None,
         conversation: args.conversation.clone(),
         protocol: args.protocol.clone(),

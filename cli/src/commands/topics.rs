@@ -37,6 +37,7 @@ pub(super) async fn publish(app: &App, args: PublishArgs) -> Result<Exit, CliErr
         content_base64: content.base64,
         content_type: Some(content.media_type),
         delivery: args.delivery,
+        classification: args.classification,
     };
     let client = app.client()?;
     let request = Request::new(

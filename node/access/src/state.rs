@@ -15,7 +15,7 @@
 
 use std::collections::BTreeSet;
 
-use caxton_capabilities::{Address, Name, TenantId, TokenId};
+use caxton_capabilities::{Address, AgentClass, Name, TenantId, TokenId};
 use serde::{Deserialize, Serialize};
 
 mod external;
@@ -40,7 +40,7 @@ pub use policies::PolicyRow;
 pub use revocations::deployment;
 pub use rows::RowError;
 pub(crate) use rows::{Class, Edited};
-pub use secrets::{ALL_AGENTS, AwsSource, Binding, Classification, PreviousValue, SecretRow};
+pub use secrets::{ALL_AGENTS, AwsSource, Binding, PreviousValue, SecretRow};
 pub use table::Table;
 pub use teams::Team;
 pub use tenants::TenantRow;
@@ -82,6 +82,9 @@ pub struct Access {
     /// The groups of each agent that has any.
     #[serde(default)]
     pub groups: Table<Address, BTreeSet<Name>>,
+    /// The class of each agent that was given one. It outlasts the agent, like its dead letters.
+    #[serde(default)]
+    pub classes: Table<Address, AgentClass>,
     /// How often all sessions of the console were ended. A session ends when this changes.
     #[serde(default)]
     pub sign_outs: u64,
@@ -155,6 +158,7 @@ impl Access {
         add(&mut self.hooks, &other.hooks);
         add(&mut self.databases, &other.databases);
         add(&mut self.groups, &other.groups);
+        add(&mut self.classes, &other.classes);
     }
 
     /// The export.

@@ -33,7 +33,7 @@ pub use access::{
 };
 pub use agents::{
     Accepts, Agent, AgentSettings, AgentVersion, Canary, CanarySample, CanaryShare, Card, Change,
-    Deployed, Deployment, Program, Rollback, Unpin,
+    Classify, Deployed, Deployment, Program, Rollback, Unpin,
 };
 pub use audit::{AuditCosignature, AuditHead, AuditLine, AuditProof};
 pub use authority::{

@@ -132,6 +132,7 @@ fn local_agent(app: &App, record: &AgentRecord) -> types::Agent {
         .snapshot()
         .stops(&record.address.without_entity(), record.current);
     let suspended = suspended.or_else(|| app.access.frozen_here().map(|_| Reason::NodeFrozen));
+    let class = trust.snapshot().class(&record.address);
     types::Agent {
         id: record.id.to_string(),
         tenant: record.address.tenant.to_string(),
@@ -173,6 +174,10 @@ fn local_agent(app: &App, record: &AgentRecord) -> types::Agent {
         outcome: None,
         suspended: suspended.map(|reason| reason.to_string()),
         suspended_code: suspended,
+        classification: class.map(|class| class.holds.to_string()),
+        declassifies_to: class
+            .filter(|class| class.declassifies())
+            .map(|class| class.sends.to_string()),
         topics: version.map_or_else(Vec::new, |version| {
             words(version.triggers.topics.union(&record.subscribed))
         }),

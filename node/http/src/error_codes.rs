@@ -58,6 +58,10 @@ pub(super) fn forbidden(detail: String, refusal: &WhyDenied) -> Failure {
         Reason::EntityRevoked => "caxton agent reinstate TENANT/AGENT/ID ends the revocation",
         Reason::OperatorRevoked => "ask an administrator to run caxton operator reinstate NAME",
         Reason::VersionRevoked => "deploy another version",
+        Reason::Classified => {
+            "caxton agent show NAME has the receiver's class, and caxton agent classify changes it"
+        }
+        Reason::Declassifies => "ask the project manager or an administrator to deploy it",
         Reason::OutOfDate | Reason::Isolated => {
             "use another node, and start the control nodes that are down"
         }

@@ -6,6 +6,7 @@ use caxton_api::types::{DryRun, PlannedHop, SendMessage};
 use caxton_capabilities::{Address, PolicyAction, ResourceId, TraceId};
 
 use super::{
+    access::classes::{declared, refuse_lower_receiver},
     agents::agent_record,
     convert,
     extract::Caller,
@@ -26,6 +27,7 @@ pub(super) async fn plan(
 ) -> Answer<DryRun> {
     wait(body.wait_ms)?;
     let is_signed = body.signature.take().is_some();
+    let class = declared(body.classification.as_deref())?;
     let (key, now_ms) = (key_of(headers, &body)?, unix_ms(context.now()));
     let mut message = new_message(
         body,
@@ -39,6 +41,7 @@ pub(super) async fn plan(
     refuse_on_full_disk(context)?;
     refuse_on_excluded_node(context, &message)?;
     let node = context.agent(caller, PolicyAction::Send, &receiver).await?;
+    refuse_lower_receiver(context, caller, class, &receiver).await?;
     let refused = |refusal: Refusal| refused(&node, &receiver, refusal);
     let rule = node.tree.gateway.rule_for(&message).map_err(refused)?;
     let mut agent = convert::agent(&node, &agent_record(&node, &receiver).await?);

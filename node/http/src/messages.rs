@@ -29,6 +29,7 @@ use serde::Serialize;
 use tokio::{sync::broadcast::error::RecvError, time::Instant};
 
 use super::{
+    access::classes::{declared, refuse_lower_receiver},
     agents::suggestion,
     call::Call,
     convert::{message, micros, passing},
@@ -137,6 +138,7 @@ pub(super) async fn send_here(
     let key = key.as_deref();
     let now_ms = unix_ms(context.now());
     let sender = &caller.principal;
+    let class = declared(body.classification.as_deref())?;
     let mut outgoing = new_message(body, sender, receiver.clone(), key, trace, now_ms)?;
     if is_queued && (wait.is_some() || outgoing.delivery != Some(Delivery::AtLeastOnce)) {
         return Err(Failure::invalid(
@@ -152,6 +154,7 @@ pub(super) async fn send_here(
             ResourceId::Agent(receiver.clone()),
         )
         .await?;
+    refuse_lower_receiver(context, caller, class, &receiver).await?;
     if let Some(text) = signature {
         let now = Moment::of(context.now());
         let now = now.ok_or_else(|| {

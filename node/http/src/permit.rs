@@ -20,8 +20,8 @@ use caxton_access::{
 use caxton_actors::gateway::Routes;
 use caxton_api::codes;
 use caxton_capabilities::{
-    Address, AgentId, ExternalKind, Name, PolicyAction, PolicyContext, PolicyRequest,
-    PolicyResource, Principal, Reason, Refusal, ResourceId, RuleName,
+    Address, AgentClass, AgentId, Classification, ExternalKind, Name, PolicyAction, PolicyContext,
+    PolicyRequest, PolicyResource, Principal, Reason, Refusal, ResourceId, RuleName,
 };
 use caxton_config::MessageAudit;
 use caxton_egress::SecretValue;
@@ -197,7 +197,14 @@ impl HandlerContext {
                 &self.app.about.name,
                 self.now(),
             );
-            let is_message = matches!(requested.action, PolicyAction::Send) && decided.is_ok();
+            // The reply of a restricted agent is a read of its data.
+            let is_restricted = |agent| {
+                self.class_of(agent)
+                    .is_some_and(|class| class.holds == Classification::Restricted)
+            };
+            let is_message = matches!(requested.action, PolicyAction::Send)
+                && decided.is_ok()
+                && !matches!(&requested.resource.id, ResourceId::Agent(agent) if is_restricted(agent));
             let recorded =
                 if is_message && self.app.config.audit_messages == MessageAudit::Background {
                     self.app.audit.record_message(event).await
@@ -256,11 +263,31 @@ impl HandlerContext {
             resource: requested.resource.clone(),
             context,
         };
-        trust.decide(&request, now)
+        let rule = trust.decide(&request, now)?;
+        // SECURITY: the program of such an agent decides what leaves its class.
+        if let (PolicyAction::Deploy, ResourceId::Agent(agent)) =
+            (request.action, &request.resource.id)
+            && self.class_of(agent).is_some_and(AgentClass::declassifies)
+            && !self.may_on(
+                caller,
+                PolicyAction::TenantAdmin,
+                ResourceId::Tenant(agent.tenant.clone()),
+            )
+        {
+            return Err(Refusal::Restricted(Reason::Declassifies));
+        }
+        Ok(rule)
     }
 
-    /// That of a secret that exists.
+    pub(super) fn class_of(&self, agent: &Address) -> Option<AgentClass> {
+        self.app.tree.trust.now().snapshot().class(agent)
+    }
+
+    /// That of a classified agent, or of a secret that exists.
     pub(super) fn classification(&self, id: &ResourceId) -> Option<Arc<str>> {
+        if let ResourceId::Agent(agent) = id {
+            return Some(self.class_of(agent)?.holds.as_str().into());
+        }
         let ResourceId::External(ExternalKind::Secret, tenant, name) = id else {
             return None;
         };

@@ -16,7 +16,7 @@ use futures_util::future::{BoxFuture, ready};
 
 use crate::{
     access::{
-        agent_revocation, api_keys, certificates, freeze, operators, passwords, policies,
+        agent_revocation, api_keys, certificates, classes, freeze, operators, passwords, policies,
         questions, revocations, teams, tenants, tokens,
     },
     actors, agent_changes, agents, audit, authority, backup,
@@ -202,6 +202,7 @@ pub(super) fn plan(call: &Call) -> BoxFuture<'_, Answer<Plan<'_>>> {
         "unlock_password" => change(call, passwords::unlock_password),
         "make_api_key" => change(call, api_keys::make_api_key),
         "set_tenant" => change(call, tenants::set_tenant),
+        "classify_agent" => change(call, classes::classify_agent),
         "set_team" => change(call, teams::set_team),
         "grant_role" => change(call, teams::grant_role),
         "revoke_role" => change(call, teams::revoke_role),

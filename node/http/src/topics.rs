@@ -20,10 +20,13 @@ use caxton_api::{
     codes,
     types::{DryRun, Publication, Publish, Published, RefusedCopy, SendMessage, counted},
 };
-use caxton_capabilities::{Address, PolicyAction, Principal, ResourceId, TenantId, Topic};
+use caxton_capabilities::{
+    Address, Classification, PolicyAction, Principal, ResourceId, TenantId, Topic,
+};
 use futures_util::{StreamExt as _, stream};
 
 use super::{
+    access::classes::{declared, refuse_lower_receiver},
     call::Call,
     convert,
     extract::{Caller, name},
@@ -63,6 +66,7 @@ pub(crate) async fn publish(call: &Call) -> Answer<Response> {
     let trace = call.trace;
     let (tenant, topic): (TenantId, Topic) = (name("tenant", &tenant)?, name("topic", &topic)?);
     let (key, stand_in) = (idempotency_key(headers)?, stand_in(&tenant, &topic));
+    let class = declared(body.classification.as_deref())?;
     let body = SendMessage {
         performative: Some("inform".to_owned()),
         content: body.content,
@@ -115,6 +119,7 @@ pub(crate) async fn publish(call: &Call) -> Answer<Response> {
         async move {
             let sent = async {
                 let node = context.agent(caller, PolicyAction::Send, &agent).await?;
+                refuse_lower_receiver(context, caller, class, &agent).await?;
                 refuse_other(&node, &gateway.send(copy).await?, keyed.as_ref())
             };
             let reason = sent.await.err()?.detail().to_owned();
@@ -128,7 +133,10 @@ pub(crate) async fn publish(call: &Call) -> Answer<Response> {
         .buffered(COPIES_AT_ONCE)
         .collect()
         .await;
-    gateway.announce(tenant, topic.clone(), message);
+    // The clients that listen to a topic have no class.
+    if class.is_none_or(|class| class <= Classification::Internal) {
+        gateway.announce(tenant, topic.clone(), message);
+    }
     Ok(Json(Published {
         topic: topic.to_string(),
         trace: trace.to_string(),

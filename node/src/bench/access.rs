@@ -4,9 +4,9 @@ use std::{collections::BTreeMap, fs, time::Duration};
 
 use caxton_access::{
     service::Author,
-    state::{Access, Binding, ChangeError, ChangeRecord, Classification, KeyRow, SecretRow},
+    state::{Access, Binding, ChangeError, ChangeRecord, KeyRow, SecretRow},
 };
-use caxton_capabilities::{Address, Name};
+use caxton_capabilities::{Address, Classification, Name};
 use caxton_config::Config;
 use tokio::time::{Instant, sleep};
 

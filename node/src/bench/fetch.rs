@@ -4,10 +4,10 @@ use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use caxton_access::{
     service::Author,
-    state::{Access, Binding, ChangeRecord, Classification, SecretRow},
+    state::{Access, Binding, ChangeRecord, SecretRow},
 };
 use caxton_actors::{envelope::Delivery, registry::Deployment};
-use caxton_capabilities::{Address, Principal};
+use caxton_capabilities::{Address, Classification, Principal};
 use futures_util::future::try_join_all;
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader},

@@ -41,6 +41,7 @@ pub const AGENT: Shape = Shape {
         wide("PROTOCOLS", "protocols", Text),
         wide("LAST ERROR", "last_error", Text),
         wide("SUSPENDED", "suspended", Text),
+        wide("CLASS", "classification", Text),
     ],
 };
 

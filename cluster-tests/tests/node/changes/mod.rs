@@ -125,6 +125,8 @@ async fn agents(walk: &mut Walk, operator: &Operator) -> Result<()> {
         walk.change(step(id, &AGENT).query(query)).await?;
     }
     walk.change(step("stop_agent", &AGENT)).await?;
+    walk.change(step("classify_agent", &AGENT).json(&json!({"classification": "internal"})))
+        .await?;
     walk.change(
         step("set_key", &AGENT)
             .query("key=a")

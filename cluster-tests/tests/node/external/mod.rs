@@ -4,6 +4,7 @@ mod approvals;
 mod aws_secrets;
 mod canaries;
 mod cancellation;
+mod classes;
 mod commands;
 mod databases;
 mod hooks;

@@ -436,5 +436,8 @@ fn lasting_changes() -> Vec<Row> {
             .body(r#"{"name":"key-of-witness","operator":"witness"}"#),
         row("DELETE", paths::POLICY, Thing("witness", "none-such"), all),
         row("PUT", paths::TENANT, Tenant, Allowed::Roles("ap")).body(r#"{"quota":{}}"#),
+        row("PUT", paths::AGENT_CLASS, Tenant, Allowed::Roles("ap"))
+            .parts(&["{tenant}", "one"])
+            .body(r#"{"classification":"internal"}"#),
     ]
 }

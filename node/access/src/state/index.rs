@@ -6,8 +6,8 @@ use std::{
 };
 
 use caxton_capabilities::{
-    AccessSnapshot, Address, Issuers, Name, PrincipalFacts, Quota, Revoked, SharedMap, SharedSet,
-    TenantId,
+    AccessSnapshot, Address, AgentClass, Issuers, Name, PrincipalFacts, Quota, Revoked, SharedMap,
+    SharedSet, TenantId,
 };
 use caxton_config::identities::Identities;
 use caxton_policy::Directory;
@@ -23,6 +23,7 @@ pub(crate) struct Index {
     pub(super) logins: SharedSet<Name>,
     pub(crate) identities: Arc<Identities>,
     directory: Directory,
+    classes: SharedMap<Address, AgentClass>,
     revoked_operators: SharedSet<Name>,
     revoked_agents: SharedSet<Address>,
     revoked_versions: SharedSet<(Address, u64)>,
@@ -86,6 +87,9 @@ impl Access {
                 ..PrincipalFacts::default()
             });
             index.directory.agents.set(agent, facts.map(Arc::new));
+        }
+        for (agent, _, class) in self.classes.edits() {
+            index.classes.set(agent, class.copied());
         }
         for (agent, _, record) in self.agents.edits() {
             index.revoked_agents.set(agent, record.is_some());
@@ -179,6 +183,7 @@ impl Access {
             epoch: self.epoch.max(1),
             operators: index.directory.operators,
             agents: index.directory.agents,
+            classes: index.classes,
             revoked_operators: index.revoked_operators,
             revoked_agents: index.revoked_agents,
             revoked_versions: index.revoked_versions,

@@ -38,7 +38,7 @@ pub(crate) enum Class {
 impl Class {
     pub(crate) fn of(name: &str) -> Self {
         match name.split_once('/').map_or(name, |(kind, _)| kind) {
-            "secrets" | "models" | "tools" | "hooks" | "databases" => Self::OfTenant,
+            "secrets" | "models" | "tools" | "hooks" | "databases" | "classes" => Self::OfTenant,
             "tokens" | "agents" | "deployments" => Self::Revocation,
             FROZEN | SIGN_OUTS => Self::Switch,
             "keys" | "operators" => Self::Revocable("revoked"),
@@ -60,7 +60,7 @@ impl Class {
 }
 
 impl Access {
-    fn tables(&mut self) -> [(&'static str, &mut dyn JsonTable); 13] {
+    fn tables(&mut self) -> [(&'static str, &mut dyn JsonTable); 14] {
         // INVARIANT: revocations come first, so that a restore that stops halfway has added nothing that they revoke.
         [
             ("tokens", &mut self.tokens),
@@ -68,6 +68,7 @@ impl Access {
             ("deployments", &mut self.deployments),
             ("policies", &mut self.policies),
             ("tenants", &mut self.tenants),
+            ("classes", &mut self.classes),
             ("operators", &mut self.operators),
             ("keys", &mut self.keys),
             ("secrets", &mut self.secrets),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use caxton_capabilities::{Address, Name, UnknownWord, WebOrigin, vocabulary};
+use caxton_capabilities::{Address, Classification, Name, WebOrigin};
 use caxton_databases::Location;
 use caxton_keys::secrets::Sealed;
 use serde::{Deserialize, Serialize};
@@ -11,20 +11,6 @@ use super::{Access, ChangeError, ChangeRecord, of_tenant, unknown};
 
 /// The grantee that stands for all agents of the tenant.
 pub const ALL_AGENTS: &str = "*";
-
-vocabulary!(
-    /// How much harm the disclosure of a secret would do.
-    Classification, "classification" {
-        /// Not masked in responses.
-        Public = "public",
-        /// Can be granted to all agents of its tenant.
-        Internal = "internal",
-        /// Granted only to named agents.
-        Confidential = "confidential",
-        /// Also never read by a program, sent only with TLS, and used only after its audit event is on disk.
-        Restricted = "restricted",
-    }
-);
 
 /// Where a node may send a value.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

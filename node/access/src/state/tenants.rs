@@ -167,6 +167,7 @@ impl Access {
         delete(&mut self.hooks, tenant);
         delete(&mut self.databases, tenant);
         delete(&mut self.groups, tenant);
+        delete(&mut self.classes, tenant);
     }
 
     /// The bytes that the secrets, models, tools, databases and webhooks of a tenant may have.

@@ -5,7 +5,7 @@
 //! expressed here.
 
 use caxton_actors::envelope::{Delivery, Performative, Protocol};
-use caxton_capabilities::EntityTerms;
+use caxton_capabilities::{Classification, EntityTerms};
 use caxton_sandbox::LIMITS;
 use utoipa::{
     Number,
@@ -201,6 +201,14 @@ const WORDS: &[Words] = &[
     ("SendMessage", "performative", || one_of(Performative::ALL)),
     ("SendMessage", "protocol", || one_of(Protocol::ALL)),
     ("SendMessage", "delivery", || one_of(Delivery::ALL)),
+    ("SendMessage", "classification", || {
+        one_of(Classification::ALL)
+    }),
+    ("Publish", "classification", || one_of(Classification::ALL)),
+    ("Classify", "classification", || one_of(Classification::ALL)),
+    ("Classify", "declassifies_to", || {
+        one_of(Classification::ALL)
+    }),
 ];
 
 /// Bounds of numbers in bodies, by schema and field.

@@ -6,7 +6,9 @@ use caxton_audit::EventType::{
     AgentDeployed, AgentRemoved, AgentStarted, AgentStopped, AgentUpdated, ResourceCreated,
     ResourceDeleted, ResourceUpdated,
 };
-use caxton_capabilities::PolicyAction::{Deploy, KvRead, KvWrite, Read, Remove, Start, Stop};
+use caxton_capabilities::PolicyAction::{
+    Deploy, KvRead, KvWrite, Read, Remove, Start, Stop, TenantAdmin,
+};
 
 use super::{
     Access, Content, LimitClass, List, Merge, Operation, Responder, Target, Timeout,
@@ -19,8 +21,8 @@ use crate::{
         SubscriptionQuery, TimerQuery,
     },
     types::{
-        Agent, AgentChange, DeletedEntities, Deployed, Deployment, Entity, EntitySubscription,
-        NewValue, Program, Rollback, StoredKey, StoredValue, Timer, Unpin,
+        Agent, AgentChange, Classify, DeletedEntities, Deployed, Deployment, Entity,
+        EntitySubscription, NewValue, Program, Rollback, StoredKey, StoredValue, Timer, Unpin,
     },
 };
 
@@ -33,6 +35,7 @@ pub const AGENT_START: &str = "/api/v1/tenants/{tenant}/agents/{agent}/start";
 pub const AGENT_STOP: &str = "/api/v1/tenants/{tenant}/agents/{agent}/stop";
 pub const AGENT_ROLLBACK: &str = "/api/v1/tenants/{tenant}/agents/{agent}/rollback";
 pub const AGENT_UNPIN: &str = "/api/v1/tenants/{tenant}/agents/{agent}/unpin";
+pub const AGENT_CLASS: &str = "/api/v1/tenants/{tenant}/agents/{agent}/classification";
 pub const AGENT_KEYS: &str = "/api/v1/tenants/{tenant}/agents/{agent}/kv";
 pub const AGENT_KEY: &str = "/api/v1/tenants/{tenant}/agents/{agent}/kv/value";
 pub const AGENT_ENTITIES: &str = "/api/v1/tenants/{tenant}/agents/{agent}/entities";
@@ -145,6 +148,18 @@ fn agents() -> Vec<Operation> {
                  has more rights and `grant` is absent",
             )
             .status(422, "The version failed its trial"),
+        put("classify_agent", AGENT_CLASS)
+            .doc(
+                "Gives an agent the class of its data.\n\n\
+                 The class belongs to the name: it can be set before the first deployment, and outlasts the agent.",
+            )
+            .needs(TenantAdmin, Target::Tenant)
+            .changes(&[ResourceUpdated])
+            .at(Responder::Leader)
+            .body::<Classify>()
+            .status(204, "The agent has this class")
+            .status(409, "This node does not lead the cluster")
+            .status(422, "A class is unknown, or `declassifies_to` is not lower"),
         post("unpin_agent", AGENT_UNPIN)
             .doc(
                 "Moves a pinned agent into a partition, with its keys and waiting messages. An \

@@ -190,6 +190,9 @@ pub struct Tenant {
     /// The roles that groups have in it, each as `GROUP ROLE`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub roles: Vec<String>,
+    /// The classes of its agents, also of names without an agent. Not in lists.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub classes: BTreeMap<String, String>,
     /// Its teams, with their operators. Not in lists.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub teams: BTreeMap<String, Vec<String>>,

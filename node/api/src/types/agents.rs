@@ -260,6 +260,18 @@ pub struct Change {
     pub to: Option<String>,
 }
 
+/// The class of an agent.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct Classify {
+    /// The class of what it stores and sends, and the highest that it receives: `public`, `internal`, `confidential` or `restricted`.
+    pub classification: String,
+    /// A lower class for what it sends. Each deployment of the agent then needs `tenant-admin`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub declassifies_to: Option<String>,
+}
+
 /// An agent.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
@@ -328,6 +340,12 @@ pub struct Agent {
     /// Its partition, in which `sequence` counts; absent for an agent that is pinned to its node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partition: Option<u64>,
+    /// The class that it was given: `public`, `internal`, `confidential` or `restricted`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub classification: Option<String>,
+    /// The lower class of what it sends, if it may declassify.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub declassifies_to: Option<String>,
     /// Why its program may not run now, whatever its state: a revocation, a blocked tenant or a freeze.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub suspended: Option<String>,

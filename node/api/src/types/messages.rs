@@ -11,6 +11,9 @@ use crate::whole;
 pub struct SendMessage {
     /// The receiver: `agent` (of tenant `default`), `tenant/agent`, or an entity, `tenant/agent/ID`.
     pub to: String,
+    /// The class of the content. A receiver of a lower class is refused; absent: the receiver's class.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub classification: Option<String>,
     /// FIPA performative; absent: `request`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub performative: Option<String>,

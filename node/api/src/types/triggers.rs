@@ -47,6 +47,9 @@ pub struct Publish {
     /// Media type of the content; absent: `text/plain`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub content_type: Option<String>,
+    /// The class of the content. Subscribers of a lower class are refused.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub classification: Option<String>,
     /// `at-most-once` or `at-least-once`; absent: `at-most-once`, with an `Idempotency-Key` `at-least-once`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub delivery: Option<String>,

@@ -3,6 +3,7 @@
 pub(super) mod agent_revocation;
 pub(crate) mod api_keys;
 pub(super) mod certificates;
+pub(super) mod classes;
 pub(crate) mod erasure;
 pub(super) mod freeze;
 pub(super) mod operators;

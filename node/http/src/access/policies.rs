@@ -158,7 +158,7 @@ pub(crate) async fn evaluate_policies(call: &Call) -> Answer<Json<Evaluated>> {
     given.classification = given
         .classification
         .take()
-        .or_else(|| context.classification(&resource.id));
+        .or_else(|| context.class_of_request(&question.request.principal.id, &resource.id));
     Ok(Json(explain(&engine, &question.request)))
 }
 

@@ -7,8 +7,8 @@ use caxton_api::types::{
     AccessAnswer, AccessAnswers, AccessQuestion, AccessQuestions, Evaluated, Recording,
 };
 use caxton_capabilities::{
-    Address, ExternalKind, PolicyAction, PolicyContext, PolicyRequest, Principal, Refusal,
-    ResourceId,
+    Address, ExternalKind, PolicyAction, PolicyContext, PolicyPrincipal, PolicyRequest, Principal,
+    Refusal, ResourceId,
 };
 use caxton_policy::Engine;
 
@@ -116,7 +116,7 @@ fn request(
         )
     })?;
     let mut circumstances = PolicyContext {
-        classification: context.classification(&id),
+        classification: context.class_of_request(&PolicyPrincipal::of(&principal).id, &id),
         ..PolicyContext::at(context.now())
     };
     if let Some(address) = &question.address {

@@ -72,6 +72,9 @@ pub(crate) fn find_tenant(node: &Permitted, tenant: &TenantId) -> Answer<Tenant>
     }
     Ok(Tenant {
         teams: teams(&in_force.access, tenant),
+        classes: of_tenant(&in_force.access.classes, tenant)
+            .map(|(name, class)| (name.agent.to_string(), super::classes::described(*class)))
+            .collect(),
         ..shape(tenant, row, &agents, node)
     })
 }
@@ -252,6 +255,7 @@ fn shape(
             .flat_map(|row| &row.group_roles)
             .map(|(group, held)| format!("{group} {}", held.role))
             .collect(),
+        classes: BTreeMap::new(),
         teams: BTreeMap::new(),
         created_at: rfc3339_ms(made),
         created_by: row.map_or_else(|| "node".to_owned(), |row| row.made.by.clone()),

@@ -9,13 +9,15 @@ use axum::{
     http::{HeaderName, StatusCode},
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use caxton_access::state::{Access, AwsSource, Binding, Classification, PreviousValue, SecretRow};
+use caxton_access::state::{Access, AwsSource, Binding, PreviousValue, SecretRow};
 use caxton_actors::ports::unix_ms;
 use caxton_api::{
     codes,
     types::{NewSecret, Page, Secret, SecretRotation, SecretText},
 };
-use caxton_capabilities::{Address, ExternalKind, PolicyAction, WebOrigin, hex::hex};
+use caxton_capabilities::{
+    Address, Classification, ExternalKind, PolicyAction, WebOrigin, hex::hex,
+};
 use caxton_egress::SecretValue;
 use caxton_runtime::external::{VALUE_BYTES_MAX, ValueError};
 use zeroize::Zeroizing;

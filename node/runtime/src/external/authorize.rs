@@ -1,10 +1,10 @@
 //! Decides whether an external call is permitted, by the agent's token and by the policies, and audits refusals.
 
-use caxton_access::{service::InForce, state::Classification};
+use caxton_access::service::InForce;
 use caxton_audit::{CHAIN_MAX, Ending, Event, EventType, Severity, Text};
 use caxton_capabilities::{
-    Action, ExternalCaller, ExternalKind, PolicyAction, Reason, Refusal, Resource, ResourceId,
-    Right, TokenDenied, allow::DeniedReason,
+    Action, Classification, ExternalCaller, ExternalKind, PolicyAction, Reason, Refusal, Resource,
+    ResourceId, Right, TokenDenied, allow::DeniedReason,
 };
 use caxton_egress::{CallFailure, FailureKind};
 

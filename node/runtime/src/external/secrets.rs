@@ -4,10 +4,12 @@ use std::sync::Arc;
 
 use caxton_access::{
     service::InForce,
-    state::{Binding, Classification, SecretRow},
+    state::{Binding, SecretRow},
 };
 use caxton_audit::{Ending, Event, EventType};
-use caxton_capabilities::{Action, Address, AgentId, ExternalKind, Name, PolicyAction};
+use caxton_capabilities::{
+    Action, Address, AgentId, Classification, ExternalKind, Name, PolicyAction,
+};
 use caxton_egress::{CallFailure, FailureKind, Masker, Placeholder, SecretValue};
 use caxton_sandbox::{AgentError, ExternalEvent};
 

@@ -10,8 +10,8 @@ use std::{
     time::Duration,
 };
 
-use caxton_access::state::{Access, AwsSource, Classification, SecretRow};
-use caxton_capabilities::Address;
+use caxton_access::state::{Access, AwsSource, SecretRow};
+use caxton_capabilities::{Address, Classification};
 use caxton_egress::{Masker, SecretValue};
 use caxton_files::{durable, text::secret_value};
 use caxton_keys::secrets::{SealError, Sealed, SecretKeys};

@@ -1,0 +1,58 @@
+//! What the classes of agents mean for calls and traces. Authorization decides where a message may go.
+
+use caxton_capabilities::{Classification, Principal};
+
+use super::{core::NoRoute, handle::Gateway};
+use crate::envelope::{Envelope, Step};
+
+impl Gateway {
+    /// Refuses a call whose reply would be refused, so that it has no effect and its caller does not wait.
+    pub(super) fn refuse_call_upward(&self, request: &Envelope) -> Result<(), NoRoute> {
+        match (request.callers.last(), request.receiver.as_agent()) {
+            (Some(caller), Some(receiver))
+                if !self
+                    .0
+                    .parts
+                    .trust
+                    .now()
+                    .snapshot()
+                    .may_flow(receiver, caller) =>
+            {
+                Err(NoRoute::NotAccepted(
+                    "the reply would have a higher class than its caller",
+                ))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// The step without what a restricted agent has received or written; `None` if that is all of it.
+    pub(super) fn without_restricted(&self, envelope: &Envelope, mut step: Step) -> Option<Step> {
+        let is_restricted = |party: &Principal| {
+            let agent = party.as_agent();
+            agent.is_some_and(|agent| {
+                self.0.parts.trust.now().snapshot().holds(agent) == Classification::Restricted
+            })
+        };
+        match &mut step {
+            Step::Content { .. }
+                if is_restricted(&envelope.sender) || is_restricted(&envelope.receiver) =>
+            {
+                return None;
+            }
+            // The program chooses its errors, and the paths of its requests.
+            Step::Failed { reason, .. } | Step::DeadLettered { reason }
+                if is_restricted(&envelope.receiver) =>
+            {
+                "restricted: the agent's log has the reason".clone_into(reason);
+            }
+            Step::External(call) if is_restricted(&envelope.receiver) => {
+                if let Some((path, _)) = call.target.match_indices('/').nth(2) {
+                    call.target.truncate(path);
+                }
+            }
+            _ => {}
+        }
+        Some(step)
+    }
+}
