@@ -263,6 +263,10 @@ remote:
   # Addresses whose packets are dropped, even if `allow_from` has them.
   #deny_from:
 
+  # The addresses from which `caxton node proxy` sends, in the same form. They are trusted to name the address of each device,
+  # to which the two lists then apply. A device cannot connect directly from them.
+  #proxies:
+
   # HOST:PORT at which devices reach this node; the host may be a DNS name. Unset: the IP address that the mesh
   # advertises, with the port of the gateway.
   #advertise:

@@ -70,7 +70,7 @@ pub use message::{
     DeadLetterCommand, LetterBatch, LetterFilter, MessageCommand, PublishArgs, Purge, Replay,
     SendArgs, Stream, TraceCommand, TraceFilter, TraceRef,
 };
-pub use node::{ActorCommand, NodeCommand, NodeFlags, Start};
+pub use node::{ActorCommand, NodeCommand, NodeFlags, Start, StartProxy};
 pub use plain::Plain;
 pub use policy::{ApplyPolicy, CheckAccess, ExplainRequest, PolicyCommand, PolicyFiles};
 pub use remote::{

@@ -1,18 +1,23 @@
 //! `caxton node …`.
 
-use std::path::PathBuf;
+use std::{
+    net::{IpAddr, SocketAddr},
+    path::PathBuf,
+};
 
 use clap::{Args, Subcommand};
 use clap_complete::ArgValueCandidates;
 
 use super::{Paging, Watching};
-use crate::complete;
+use crate::{complete, node::config::Networks};
 
 /// `caxton node …`.
 #[derive(Subcommand, Debug)]
 pub enum NodeCommand {
     /// Start a node on this machine; without flags, a development node
     Start(Box<Start>),
+    /// Pass the packets of devices from a DMZ to nodes; it holds no key, secret or data
+    Proxy(StartProxy),
     /// List nodes
     List {
         /// The flag `--limit`.
@@ -46,6 +51,31 @@ pub enum NodeCommand {
     },
     /// List the limits of programs: name, default, maximum, purpose
     Limits,
+}
+
+/// `caxton node proxy`.
+#[derive(Args, Debug)]
+pub struct StartProxy {
+    /// IP address and UDP port of a node's gateway, whose remote.proxies has this machine; repeatable
+    #[arg(
+        long = "to",
+        value_name = "ADDRESS:PORT",
+        value_delimiter = ',',
+        required = true
+    )]
+    pub nodes: Vec<SocketAddr>,
+    /// IP address and UDP port for devices
+    #[arg(long, value_name = "ADDRESS:PORT", default_value = "0.0.0.0:4600")]
+    pub listen: SocketAddr,
+    /// This machine's IP address in the network of the nodes; by default the system chooses
+    #[arg(long, value_name = "ADDRESS")]
+    pub source: Option<IpAddr>,
+    /// The only addresses and networks of devices, separated by commas
+    #[arg(long, value_name = "NETWORKS")]
+    pub allow_from: Option<Networks>,
+    /// Addresses and networks whose packets are dropped, even if they are allowed
+    #[arg(long, value_name = "NETWORKS")]
+    pub deny_from: Option<Networks>,
 }
 
 /// `caxton node actors …`.

@@ -43,6 +43,7 @@ mod password;
 mod plain;
 mod policy;
 mod project;
+mod proxy;
 mod receipt;
 mod revoke;
 mod run;

@@ -22,6 +22,7 @@ const ALL: usize = 100_000;
 pub(super) async fn run(app: &App, command: NodeCommand) -> Result<Exit, CliError> {
     match command {
         NodeCommand::Start(start) => crate::node::start(app, *start).await,
+        NodeCommand::Proxy(args) => super::proxy::run(app, args).await,
         NodeCommand::List { paging, watching } => {
             let client = app.client()?;
             watched(app, watching, async |app| {

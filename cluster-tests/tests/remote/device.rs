@@ -69,15 +69,21 @@ impl Device {
 
     /// Starts `caxton agent connect`, and waits for its socket.
     pub(crate) async fn start(&mut self, more: &[&str]) -> Result<()> {
+        self.spawn(&[&["agent", "connect"], more].concat())?;
+        self.until_logged("programs connect to").await
+    }
+
+    /// Starts a command that runs until it is stopped.
+    pub(crate) fn spawn(&mut self, words: &[&str]) -> Result<()> {
         let log = fs::File::create(self.home.path().join("device.log"))?;
         self.service = Some(
             self.home
-                .command([&["agent", "connect"], more].concat())
+                .command(words)
                 .stdin(Stdio::null())
                 .stderr(log)
                 .spawn()?,
         );
-        self.until_logged("programs connect to").await
+        Ok(())
     }
 
     /// The same, and waits for its session.

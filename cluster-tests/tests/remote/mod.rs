@@ -7,6 +7,7 @@ mod entities;
 mod incidents;
 mod messages;
 mod network;
+mod proxy;
 mod strangers;
 mod tunnel;
 

@@ -9,7 +9,7 @@ use tokio::{net::UdpSocket, time::timeout};
 use crate::remote::{Cluster as _, Single, device::Device};
 
 /// The first packet of a real device.
-async fn first_packet(node: &Single) -> Result<Vec<u8>> {
+pub(super) async fn first_packet(node: &Single) -> Result<Vec<u8>> {
     let (socket, device) = (
         UdpSocket::bind("127.0.0.1:0").await?,
         Device::new(Vec::new())?,

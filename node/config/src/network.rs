@@ -79,6 +79,12 @@ impl FromStr for Network {
 pub struct Networks(Vec<Network>);
 
 impl Networks {
+    /// Whether there are none.
+    #[must_use]
+    pub const fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Whether one of them contains the address.
     #[must_use]
     pub fn contains(&self, address: IpAddr) -> bool {
@@ -115,7 +121,7 @@ impl AddressFilter {
     #[must_use]
     pub fn admits(&self, address: IpAddr) -> bool {
         !self.denied.contains(address)
-            && (self.allowed.0.is_empty() || self.allowed.contains(address))
+            && (self.allowed.is_empty() || self.allowed.contains(address))
     }
 }
 

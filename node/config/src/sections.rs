@@ -96,6 +96,7 @@ pub(super) const LISTS: &[&str] = &[
     "mesh.deny_from",
     "remote.allow_from",
     "remote.deny_from",
+    "remote.proxies",
     "security.api_cipher_suites",
     "security.api.authentication.methods",
     "security.api.authentication.jwt.audience",

@@ -123,6 +123,7 @@ impl Devices {
         self.spawn(Self::keep_rows);
         let remote = &self.parts.settings;
         let filter = remote.filter();
+        let proxies = Some(remote.proxies.clone()).filter(|proxies| !proxies.is_empty());
         let settings = GatewaySettings {
             node: self.parts.own.clone(),
             heartbeat_interval: remote.heartbeat_interval,
@@ -130,6 +131,8 @@ impl Devices {
             sessions_max: remote.sessions_max,
             connections_per_s: remote.connections_per_s,
             admits: Admits(Arc::new(move |address| filter.admits(address))),
+            proxies: proxies
+                .map(|proxies| Admits(Arc::new(move |address| proxies.contains(address)))),
             line_bytes_max: self.line_bytes_max(),
         };
         socket

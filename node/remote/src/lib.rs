@@ -5,6 +5,7 @@
 //! |---|---|
 //! | [`protocol`] | lines, codes and the TLS profile that both ends share |
 //! | [`gateway`] | a node's end: admission, enrolment requests, sessions and their heartbeats |
+//! | [`proxy`] | passes packets from a DMZ to gateways |
 //! | [`lease`] | which connection has an agent's session, and until when (pure) |
 //! | [`tunnel`] | IP packets between devices: flows, routes, the network interface |
 //! | [`device`] | a device's end: its key and folder, enrolment, the connection, local programs |
@@ -26,4 +27,5 @@ pub mod lease;
 #[cfg(test)]
 mod model;
 pub mod protocol;
+pub mod proxy;
 pub mod tunnel;

@@ -53,6 +53,8 @@ section! {
         allow_from: Networks = "", parsed;
         /// See [`Self::filter`].
         deny_from: Networks = "", parsed;
+        /// The addresses of `caxton node proxy`, whose packets name their devices.
+        proxies: Networks = "", parsed;
         /// `HOST:PORT` to which devices connect. `None`: the mesh's advertised IP address with the gateway's port.
         advertise: Option<String> = "", remote::advertise;
         /// How often a device proves its key and reports its posture.

@@ -112,6 +112,7 @@ fn example_file_states_the_defaults() {
         "mesh.deny_from",
         "remote.allow_from",
         "remote.deny_from",
+        "remote.proxies",
         "auth.jwt.issuer",
         "auth.jwt.audiences",
         "auth.jwt.keys_file",

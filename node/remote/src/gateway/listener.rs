@@ -25,6 +25,7 @@ use tokio_util::task::TaskTracker;
 use super::{
     Cluster, Counts, EnrollRequest,
     admission::Admission,
+    proxied::Proxied,
     session::Identity,
     socket::{Admits, Filter, Ids},
     token::TokenKey,
@@ -51,6 +52,8 @@ pub struct GatewaySettings {
     pub sessions_max: usize,
     pub connections_per_s: u32,
     pub admits: Admits,
+    /// The addresses of proxies, if there are any.
+    pub proxies: Option<Admits>,
     /// The limit of a line of the message stream.
     pub line_bytes_max: usize,
 }
@@ -126,9 +129,19 @@ impl Gateway {
             .incoming_buffer_size(16 << 10)
             .incoming_buffer_size_total(4 << 20);
         let (ids, runtime) = (Ids::new(), caxton_mesh::runtime());
+        let mut socket = TokioRuntime.wrap_udp_socket(socket)?;
+        if let Some(proxies) = settings.proxies.clone() {
+            socket = Arc::new(Proxied::new(
+                socket,
+                proxies,
+                ids,
+                settings.sessions_max,
+                Arc::clone(&counts),
+            ));
+        }
         let socket = Filter {
             admits: settings.admits.clone(),
-            socket: TokioRuntime.wrap_udp_socket(socket)?,
+            socket,
             ids,
             counts: Arc::clone(&counts),
         };

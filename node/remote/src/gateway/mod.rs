@@ -4,6 +4,7 @@
 //! | module | responsibility |
 //! |---|---|
 //! | `socket`, `admission` | drop invalid packets, and limit handshakes by address (pure) |
+//! | `proxied` | the packets of devices behind a [proxy](crate::proxy) |
 //! | `listener` | from a first packet to an authenticated connection, or an answered enrolment |
 //! | `serve` | one connection, from its `hello` to its end |
 //! | `session` | its state, which the cluster shares |
@@ -14,6 +15,7 @@ mod admission;
 mod cluster;
 mod counts;
 mod listener;
+mod proxied;
 pub(crate) mod pulse;
 mod serve;
 mod session;
@@ -25,4 +27,4 @@ pub use counts::Counts;
 pub use listener::{Gateway, GatewaySettings};
 pub use session::{ClientId, Outbox, Session};
 pub use socket::Admits;
-pub(crate) use socket::Ids;
+pub(crate) use socket::{Ids, destination};

@@ -27,12 +27,13 @@ const PACKET_BYTES_MIN: usize = 1 + ID_BYTES + 20;
 const ID_BYTES: usize = 12;
 /// Datagrams in one system call. Each connection keeps a buffer for them, which has 14 KiB with quinn's ten.
 const SEGMENTS_MAX: usize = 5;
+const LONG_HEADER: u8 = 0x80;
 
 /// Connection ids whose end depends on their beginning, so that random packets are recognized without a table. The mask is no
 /// secret: QUIC authenticates every packet.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Ids {
-    mask: u32,
+    pub(crate) mask: u32,
 }
 
 impl Ids {
@@ -63,9 +64,13 @@ impl Ids {
             .is_some_and(|first| id.starts_with(&self.with_check(*first)))
     }
 
+    /// Whether the first packet of a datagram has one of these ids.
+    pub(crate) fn is_addressed(self, datagram: &[u8]) -> bool {
+        self.is_own(destination(datagram))
+    }
+
     /// Why a datagram is dropped.
-    fn refuses(self, datagram: &[u8]) -> Option<&'static str> {
-        const LONG_HEADER: u8 = 0x80;
+    pub(crate) fn refuses(self, datagram: &[u8]) -> Option<&'static str> {
         const TYPE: u8 = 0x30;
         let Some((first, rest)) = datagram
             .split_first()
@@ -86,6 +91,16 @@ impl Ids {
     }
 }
 
+/// A datagram from the start of its first connection id on.
+pub(crate) fn destination(datagram: &[u8]) -> &[u8] {
+    let is_long = datagram
+        .first()
+        .is_some_and(|first| first & LONG_HEADER != 0);
+    datagram
+        .get(if is_long { 6 } else { 1 }..)
+        .unwrap_or_default()
+}
+
 impl ConnectionIdGenerator for Ids {
     fn generate_cid(&mut self) -> ConnectionId {
         ConnectionId::new(&self.with_check(random()))
@@ -100,7 +115,7 @@ impl ConnectionIdGenerator for Ids {
     }
 }
 
-/// Whether the packets of an address are read.
+/// A set of addresses, such as those whose packets are read.
 #[derive(Clone)]
 pub struct Admits(pub Arc<dyn Fn(IpAddr) -> bool + Send + Sync>);
 
@@ -127,7 +142,12 @@ impl AsyncUdpSocket for Filter {
         found: &mut [RecvMeta],
     ) -> Poll<io::Result<usize>> {
         let count = ready!(self.socket.poll_recv(context, buffers, found))?;
-        for (buffer, meta) in buffers.iter().zip(found).take(count) {
+        for (buffer, meta) in buffers
+            .iter()
+            .zip(found)
+            .take(count)
+            .filter(|(_, meta)| meta.len > 0)
+        {
             // The kernel joins datagrams only if they have one sender, so the first stands for all.
             let first = buffer.get(..meta.len.min(meta.stride)).unwrap_or_default();
             let denied = (!self.admits.0(meta.addr.ip())).then_some("address-denied");

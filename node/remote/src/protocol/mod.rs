@@ -5,6 +5,7 @@ mod control;
 mod enrolment;
 mod lines;
 mod messages;
+pub(crate) mod proxy;
 pub(crate) mod tls;
 
 pub use closing::{CloseCode, Closed};
