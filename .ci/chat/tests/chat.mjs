@@ -48,6 +48,8 @@ async function chat() {
   await until(async () => (await answer()).includes("r7"));
   assert.equal(await answer(), " r0 r1 r2 r3 r4 r5 r6 r7");
   env.CAXTON_CONTEXT = JSON.parse(caxton("context", "list", "-o", "json")).items.at(node === "node-1" ? -1 : 0).name;
+  // Until then a list asks the node too, and reports that it is incomplete.
+  await until(() => caxton("cluster", "members", "--jq", `.items[] | select(.name == "${node}") | .state`) === "down");
   assert.deepEqual([await calls("Refund item"), pending()], [1, ""]);
 
   const [, other] = await send("bob", "Refund item=<b>ink</b>");
