@@ -171,19 +171,26 @@ async fn killed_stalled_or_full_server_delays_nothing_and_misses_nothing() -> Re
     until_rows(&server, agents, "two").await?;
     until_audited(&home, &server, "node-1").await?;
 
-    server.sql("INSERT INTO caxton.audit_events (node, sequence, leaf, actor) SELECT 'filler', n, '', repeat('x', 1000) FROM generate_series(1, 3000) n")?;
+    server.sql("INSERT INTO caxton.audit_events (node, sequence, leaf, actor) SELECT 'filler', n, '', repeat('x', 100) FROM generate_series(1, 20000) n")?;
     server.set_full(true)?;
     until("a full server", async || {
         operator.ask(message("two", "request", "say more")).await?;
-        Ok(succeed(&home, "caxton doctor -o json || true")?
-            .contains("is not written")
-            .then_some(()))
+        // Each read of keys is an audit event.
+        Ok(succeed(
+            &home,
+            "for n in $(seq 10); do caxton agent kv list two; done; caxton doctor -o json || true",
+        )?
+        .contains("is not written")
+        .then_some(()))
     })
     .await?;
     server.kill()?;
     server.start().await?;
     until_audited(&home, &server, "node-1").await?;
 
+    // As after a drop of the schema that another node has noticed first.
+    server.sql("TRUNCATE caxton.audit_events, caxton.audit_positions")?;
+    until_audited(&home, &server, "node-1").await?;
     server.sql("DROP SCHEMA caxton CASCADE")?;
     operator.ask(message("two", "request", "say again")).await?;
     until_rows(&server, agents, "two").await?;
@@ -203,7 +210,7 @@ async fn session_is_in_both_servers_until_it_ends() -> Result<()> {
     let node = home.start_node(&[])?;
     let token = succeed(
         &home,
-        "caxton enroll-token create laptops --group staff --jq .token",
+        "caxton enroll-token create --name laptops --group staff --jq .token",
     )?;
     let mut device = Device::new(Vec::new())?;
     device

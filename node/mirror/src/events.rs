@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use caxton_audit::{Line, Record};
 use caxton_audit_service::{Audit, follower::Follower};
-use caxton_egress::CallFailure;
+use caxton_egress::{CallFailure, FailureKind};
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
 
@@ -48,7 +48,7 @@ pub(crate) async fn append(
     );
     let size = || audit.checkpoint().checkpoint().size;
     connection.queue(
-        &format!(r#"SELECT position FROM "{schema}".audit_positions WHERE log = $1"#),
+        &format!(r#"INSERT INTO "{schema}".audit_positions AS own VALUES ($1, 0) ON CONFLICT (log) DO UPDATE SET position = own.position RETURNING position"#),
         &[Some(&log)],
     );
     let found = in_time(connection.results(RESULT_BYTES_MAX)).await?;
@@ -59,9 +59,8 @@ pub(crate) async fn append(
         position.filter(|position| *position <= size()).unwrap_or(0),
     );
     let inserted = format!("{} ON CONFLICT DO NOTHING", insert(schema, "audit_events"));
-    let moved = format!(
-        r#"INSERT INTO "{schema}".audit_positions VALUES ($1, $2) ON CONFLICT (log) DO UPDATE SET position = $2"#
-    );
+    let moved = format!(r#"UPDATE "{schema}".audit_positions SET position = $2 WHERE log = $1"#);
+    let kept = format!(r#"SELECT FROM "{schema}".audit_positions WHERE log = $1"#);
     // The size of the log at some time, which the mirror is to reach.
     let mut goal = (Instant::now(), size());
     loop {
@@ -73,10 +72,18 @@ pub(crate) async fn append(
                     &moved,
                     &[Some(&log), Some(&follower.position().to_string())],
                 );
-                in_time(connection.results(RESULT_BYTES_MAX)).await?;
             }
             Ok(None) => return Ok(()),
-            Err(_idle) => {}
+            Err(_idle) => connection.queue(&kept, &[Some(&log)]),
+        }
+        // Another task or node can create a dropped schema before this one notices.
+        if in_time(connection.results(RESULT_BYTES_MAX))
+            .await?
+            .last()
+            .is_none_or(|rows| rows.count == 0)
+        {
+            return Err(FailureKind::NotFound
+                .because("the position of the audit log was deleted: the log is copied again"));
         }
         let is_reached = follower.position() >= goal.1;
         progress.note(is_reached.then_some(goal.0));

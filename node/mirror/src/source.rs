@@ -66,6 +66,9 @@ pub struct Source {
     pub devices: Option<Arc<Devices>>,
 }
 
+/// Reads the rows of a part, unless this node no longer writes it.
+type Reader = Box<dyn FnOnce(&Source) -> Option<Rows>>;
+
 impl Source {
     pub(crate) fn is_leader(&self) -> bool {
         matches!(*self.control.role().borrow(), Role::Leader { .. })
@@ -93,7 +96,7 @@ impl Source {
     pub(crate) fn parts(self: &Arc<Self>) -> Vec<Part> {
         let own = format!("node {}", self.control.name());
         let mut parts = Vec::new();
-        let mut add = |table, scope: &str, stamp, read: Box<dyn FnOnce(&Self) -> Option<Rows>>| {
+        let mut add = |table, scope: &str, stamp, read: Reader| {
             let source = Arc::clone(self);
             parts.push(Part {
                 table,
