@@ -111,8 +111,9 @@ pub fn run(args: &[OsString], environment: Environment) -> Exit {
     let measures = matches!(&cli.command, Some(Command::Bench(_)));
     let serves = matches!(&cli.command, Some(Command::Mcp(_)))
         || matches!(&cli.command, Some(Command::Agent(agent)) if matches!(**agent, AgentCommand::Device(DeviceCommand::Mcp(_))));
-    let connects = matches!(&cli.command, Some(Command::Agent(agent)) if matches!(**agent, AgentCommand::Device(DeviceCommand::Connect(_))));
-    // A node and a device handle signals themselves; a signal ends any other command.
+    let connects = matches!(&cli.command, Some(Command::Agent(agent)) if matches!(**agent, AgentCommand::Device(DeviceCommand::Connect(_))))
+        || matches!(&cli.command, Some(Command::Node(NodeCommand::Proxy(_))));
+    // A node, a proxy and a device handle signals themselves; a signal ends any other command.
     let ended = if starts_node {
         threads(true).and_then(|runtime| runtime.block_on(commands::run(&app, cli.command)))
     } else if connects {

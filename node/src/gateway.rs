@@ -20,6 +20,22 @@ pub(crate) fn bind(
     config: &Config,
     notes: &mut Vec<String>,
 ) -> Result<Option<UdpSocket>, StartNodeError> {
+    let socket = bind_free(config, notes)?;
+    // The banner has the advertised address, which is then that of the proxies.
+    if let Some(Ok(address)) = socket
+        .as_ref()
+        .filter(|_| !config.remote.proxies.is_empty())
+        .map(UdpSocket::local_addr)
+    {
+        notes.push(format!("proxies reach this node at UDP {address}"));
+    }
+    Ok(socket)
+}
+
+fn bind_free(
+    config: &Config,
+    notes: &mut Vec<String>,
+) -> Result<Option<UdpSocket>, StartNodeError> {
     let failed = |address| move |source| StartNodeError::Gateway { address, source };
     let wanted = match config.remote.listen {
         RemoteListen::Off => return Ok(None),

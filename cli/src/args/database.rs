@@ -17,6 +17,9 @@ pub enum DatabaseCommand {
         /// Name or tenant/name of the database
         #[arg(add = complete::names(&resources::DATABASE))]
         name: String,
+        /// The flag `--watch`.
+        #[command(flatten)]
+        watching: super::Watching,
     },
 }
 

@@ -66,7 +66,12 @@ pub struct SetSecret {
     #[arg(long, group = "source")]
     pub from_directory: bool,
     /// Store no value: each node reads it from this secret in AWS Secrets Manager, which has the tag caxton-tenant=TENANT
-    #[arg(long, value_name = "NAME_OR_ARN", group = "source")]
+    #[arg(
+        long,
+        value_name = "NAME_OR_ARN",
+        group = "source",
+        conflicts_with = "binary"
+    )]
     pub from_aws: Option<String>,
     /// If that secret is a JSON object: its field with the value
     #[arg(long, value_name = "FIELD", requires = "from_aws")]

@@ -61,7 +61,8 @@ pub struct StartProxy {
         long = "to",
         value_name = "ADDRESS:PORT",
         value_delimiter = ',',
-        required = true
+        required = true,
+ value_parser = gateway_address
     )]
     pub nodes: Vec<SocketAddr>,
     /// IP address and UDP port for devices
@@ -76,6 +77,16 @@ pub struct StartProxy {
     /// Addresses and networks whose packets are dropped, even if they are allowed
     #[arg(long, value_name = "NETWORKS")]
     pub deny_from: Option<Networks>,
+}
+
+fn gateway_address(text: &str) -> Result<SocketAddr, &'static str> {
+    let address = text.parse().or_else(|_no_port| {
+        text.parse()
+            .map(|host| SocketAddr::new(host, caxton_remote::protocol::PORT))
+    });
+    address.map_err(
+        |_invalid| "expected an IP address, such as 10.0.0.1:4600: a proxy resolves no names",
+    )
 }
 
 /// `caxton node actors …`.

@@ -164,6 +164,7 @@ fn every_command_that_changes_the_cluster_has_a_dry_run() {
         "security gen-cert",
         "security renew-cert",
         "security crl",
+        "node proxy",
         "demo",
         "bench",
         "man",

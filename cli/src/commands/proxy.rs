@@ -19,6 +19,25 @@ use crate::{
 };
 
 pub(super) async fn run(app: &App, args: StartProxy) -> Result<Exit, CliError> {
+    let usage = |text: String| Err(CliError::new(&explain::USAGE, Exit::Usage, text));
+    if args.nodes.contains(&args.listen) {
+        return usage(format!(
+            "--to has the proxy's own address, {}: a node names its address for proxies when it starts",
+            args.listen
+        ));
+    }
+    if let Some((source, node)) = args.source.and_then(|source| {
+        Some((
+            source,
+            args.nodes
+                .iter()
+                .find(|node| node.is_ipv4() != source.is_ipv4())?,
+        ))
+    }) {
+        return usage(format!(
+            "--source {source} cannot send to {node}: both must be IPv4 or IPv6"
+        ));
+    }
     let any = if args.nodes.iter().all(SocketAddr::is_ipv4) {
         IpAddr::from(Ipv4Addr::UNSPECIFIED)
     } else {
@@ -59,8 +78,12 @@ pub(super) async fn run(app: &App, args: StartProxy) -> Result<Exit, CliError> {
         log(if answers {
             format!("{node} answers")
         } else {
+            let source = args
+                .source
+                .or_else(|| source_for(any, node))
+                .map_or_else(|| "this machine".to_owned(), |source| source.to_string());
             format!(
-                "warning: {node} does not answer: it must run, and have this machine in remote.proxies"
+                "warning: {node} does not answer: it must run, and have {source} in remote.proxies"
             )
         });
     };
@@ -69,4 +92,11 @@ pub(super) async fn run(app: &App, args: StartProxy) -> Result<Exit, CliError> {
         _ = interrupt.recv() => Ok(Exit::Ok),
         _ = terminate.recv() => Ok(Exit::Ok),
     }
+}
+
+/// The address from which the system sends to a node. No packet is sent.
+fn source_for(any: IpAddr, node: SocketAddr) -> Option<IpAddr> {
+    let socket = UdpSocket::bind((any, 0)).ok()?;
+    socket.connect(node).ok()?;
+    Some(socket.local_addr().ok()?.ip().to_canonical())
 }

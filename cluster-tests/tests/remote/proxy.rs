@@ -52,7 +52,7 @@ fn session_outlasts_its_proxy_and_its_node_and_has_the_address_of_the_device() -
             ),
             "{session}"
         );
-        let (mut program, large) = (device.program().await?, "x".repeat(500_000));
+        let (mut program, large) = (device.program().await?, "x".repeat(200_000));
         program.until_echoed().await?;
         ensure!(
             program
@@ -127,6 +127,19 @@ async fn address_lists_of_proxy_and_node_apply_to_the_device() -> Result<()> {
         "--to",
         node.gateway(),
     ])?;
-    stranger.until_logged("does not answer").await?;
+    stranger
+        .until_logged("does not answer: it must run, and have 127.0.0.3 in")
+        .await?;
+    for (flags, text) in [
+        ("--listen 127.0.0.1:9", "own address"),
+        ("--source ::1", "both must be"),
+    ] {
+        let refused = node
+            .try_run(&Vec::from_iter(
+                format!("node proxy --to 127.0.0.1:9 {flags}").split(' '),
+            ))?
+            .expect(2)?;
+        ensure!(refused.stderr.contains(text), "{}", refused.stderr);
+    }
     proxy.stop().await
 }

@@ -244,7 +244,7 @@ impl Database {
     pub async fn inspect(&self) -> Result<(Settings, Option<String>), CallFailure> {
         let late = |_| {
             FailureKind::NoReply.because(format!(
-                "the server has not answered within {} s",
+                "the server has not answered within {} s: the URL's scheme must be that of the server, and for Redis without TLS it is `redis`",
                 INSPECT_TIMEOUT.as_secs()
             ))
         };

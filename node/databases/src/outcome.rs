@@ -56,6 +56,9 @@ impl Error {
                 } else {
                     FailureKind::Denied
                 };
+                if code == "NOAUTH" {
+                    return kind.because("the server asks for a password, and none is set");
+                }
                 kind.because(format!("the server refuses the login: {message}"))
             }
             Self::Broken(reason) => FailureKind::Unreachable.because(format!(

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     args::{AddDatabase, DatabaseCommand},
-    commands::{App, files, plain},
+    commands::{App, files, plain, watched},
     error::CliError,
     exit::Exit,
     explain,
@@ -31,19 +31,21 @@ pub(in crate::commands) async fn run(
 ) -> Result<Exit, CliError> {
     match command {
         DatabaseCommand::Add(args) => add(app, *args).await,
-        DatabaseCommand::Show { name } => {
+        DatabaseCommand::Show { name, watching } => {
             let client = app.client()?;
             let name = plain::name_in_tenant(&client, &DATABASE, &name)?;
-            let database: Database = plain::call(
-                &client,
-                &DATABASE,
-                &name,
-                request(Method::GET, paths::DATABASE, &name),
-            )
-            .await?;
-            app.terminal
-                .item_as(&shapes::DATABASE, &database, |_| described(&database))?;
-            Ok(Exit::Ok)
+            watched(app, watching, async |app| {
+                let database: Database = plain::call(
+                    &client,
+                    &DATABASE,
+                    &name,
+                    request(Method::GET, paths::DATABASE, &name),
+                )
+                .await?;
+                app.terminal
+                    .item_as(&shapes::DATABASE, &database, |_| described(&database))
+            })
+            .await
         }
     }
 }
@@ -89,8 +91,11 @@ async fn add(app: &App, args: AddDatabase) -> Result<Exit, CliError> {
     if database.read_only {
         done.push_str(", read-only");
     }
-    if !database.statements.is_empty() {
+    if !database.statements.is_empty() || new.statements.is_some() {
         done.extend([", ", &counted(database.statements.len(), "named statement")]);
+    }
+    if !database.commands.is_empty() {
+        done.extend([", only ", &database.commands.join(" ")]);
     }
     app.terminal.item_as(&shapes::DATABASE, &database, |_| {
         sanitize(&done, false) + "\n"

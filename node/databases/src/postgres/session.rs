@@ -108,7 +108,7 @@ impl Session {
     pub(crate) fn obstacle(&self) -> Option<String> {
         let reason = self.table.as_ref().err()?;
         Some(format!(
-            "writes are refused until the user can create or use the table of their results ({reason}): {}; GRANT SELECT, INSERT, DELETE ON caxton_calls TO …",
+            "writes are refused until the user can create or use the table of their results ({reason}): {}; GRANT SELECT, INSERT, DELETE ON caxton_calls TO the user",
             CREATE_TABLE.join("; ")
         ))
     }

@@ -195,7 +195,7 @@ pub(crate) async fn set_database(call: &Call) -> Answer<Plan<'_>> {
             return Err(
                 Failure::invalid(format!("secret `{secret}` is not bound to `{server}`"))
                     .remedy(
-                        "a secret gets its databases only together with its value: set it again",
+                        "set the secret again, with this server: a binding also says whether it has TLS",
                     )
                     .command(format!(
                         "caxton secret set {secret} --stdin --database '{server}'"
@@ -210,9 +210,13 @@ pub(crate) async fn set_database(call: &Call) -> Answer<Plan<'_>> {
     };
     // A dry run creates no table.
     let inspected = inspect(call, node, &access, &address, &row, !call.is_dry_run).await;
-    let remedy =
-        "check the server, the URL, the secret, and the settings `egress` of the node that leads";
-    let (inspected, obstacle) = inspected.map_err(|failure| of_server(&failure).remedy(remedy))?;
+    let (inspected, obstacle) = inspected.map_err(|failure| {
+        of_server(&failure).remedy(if failure.reason.starts_with("statement `") {
+            "correct the statement, or the tables that it names"
+        } else {
+            "check the server, the URL, the secret, and the settings `egress` of the node that leads"
+        })
+    })?;
     row.settings.statements = inspected.statements;
     let effect = format!(
         "sets the {}database {address} to {}, with {} and {}",

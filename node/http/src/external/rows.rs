@@ -119,8 +119,11 @@ pub(super) async fn usable_secret<'a>(
         )
         .await?;
     let row = found(&access.secrets, ExternalKind::Secret, &name);
-    let row =
-        row.map_err(|failure| failure.remedy("set the secret first: caxton secret set --help"))?;
+    let row = row.map_err(|failure| {
+        failure
+            .remedy("set the secret first: caxton secret set --help")
+            .command("caxton secret list")
+    })?;
     Ok((name, row))
 }
 
