@@ -84,7 +84,7 @@ fn values_outside_their_grammar_are_refused() {
     check(|bytes| bytes[rights] = 0, value("rights"));
     check(|bytes| bytes[rights] = 33, value("rights"));
     check(|bytes| bytes[rights + 1] = 0, value("action"));
-    check(|bytes| bytes[rights + 1] = 12, value("action"));
+    check(|bytes| bytes[rights + 1] = 13, value("action"));
     check(|bytes| bytes[rights + 2] = 10, value("pattern"));
     check(|bytes| bytes[rights + 4] = 0xff, value("pattern"));
 }

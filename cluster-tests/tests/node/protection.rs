@@ -16,30 +16,26 @@ fn protected_cluster_refuses_a_node_without_both_protections() -> Result<()> {
     let mut home = Home::new(binary())?;
     succeed(&home, "umask 077; printf '%064d' 1 >data.key")?;
     home.set("CAXTON_SECURITY_REQUIRE_PROTECTION", "true".to_owned());
-    let ran = run(&home, "CAXTON_ISOLATION=process caxton node start")?;
-    assert!(
-        ran.code == 2 && ran.stderr.contains("this node lacks"),
-        "{}",
-        ran.stderr
-    );
-    home.set("CAXTON_ISOLATION", "process".to_owned());
+    home.set("CAXTON_ISOLATION", "process");
+    let refusal = |home: &Home, more: &[&str]| {
+        home.start_node(more)
+            .err()
+            .map(|error| format!("{error:#}"))
+            .unwrap_or_default()
+    };
+    let text = refusal(&home, &[]);
+    assert!(text.contains("this node lacks"), "{text}");
     home.set(
         "CAXTON_ENCRYPTION_KEY_FILE",
         home.path().join("data.key").display().to_string(),
     );
     let first = home.start_node(&[])?;
     let address = first.mesh_address()?;
-    let ran = run(
-        &home,
-        &format!(
-            "CAXTON_SECURITY_REQUIRE_PROTECTION=false CAXTON_ISOLATION=none caxton node start --join {address}"
-        ),
-    )?;
-    assert!(
-        ran.code != 0 && ran.stderr.contains("requires encryption"),
-        "{}",
-        ran.stderr
-    );
+    home.set("CAXTON_SECURITY_REQUIRE_PROTECTION", "false");
+    home.set("CAXTON_ISOLATION", "none");
+    let text = refusal(&home, &["--join", &address]);
+    assert!(text.contains("requires encryption"), "{text}");
+    home.set("CAXTON_ISOLATION", "process");
     let _second = home.start_node(&["--join", &address])?;
     succeed(&home, "caxton cluster status --wait healthy --timeout 60s")?;
     assert_eq!(

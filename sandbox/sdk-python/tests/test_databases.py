@@ -4,10 +4,9 @@ from datetime import date
 from decimal import Decimal
 
 import pytest
-from test_http import in_reaction
-
 from caxton import Database, DatabaseError, QueryResult, Statement, tools
 from caxton.fake import Node
+from test_http import in_reaction
 
 shop = Database("shop")
 

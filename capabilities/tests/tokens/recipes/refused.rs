@@ -128,7 +128,7 @@ fn malformed() -> Vec<(&'static str, Vec<u8>)> {
             "an action that is none",
             body(|body| {
                 let at = body.len() - 7;
-                body[at] = 12;
+                body[at] = 13;
             }),
         ),
         ("a time after the year 9999", with(|bytes| bytes[TIMES] = 1)),

@@ -89,7 +89,8 @@ impl Site {
 
 /// The line of a script with a transaction.
 fn transaction(statements: &Value) -> String {
-    format!("tool shop/sql {}", json!({ "statements": statements }))
+    // The script would take `$1` for one of its keys.
+    format!("tool shop/sql {}", json!({ "statements": statements })).replace('$', r"\u0024")
 }
 
 fn sql(sql: &str) -> String {
@@ -101,4 +102,4 @@ fn commands(commands: &Value) -> String {
 }
 
 /// Text that must stay text.
-const HOSTILE: &str = "'); DROP TABLE notes; --\r\n*1\r\n$8\r\nFLUSHALL\r\n\"\\ $1 é😀";
+const HOSTILE: &str = "'); DROP TABLE notes; --\r\n*1\r\n$8\r\nFLUSHALL\r\n\"\\ ($1) é😀";

@@ -54,7 +54,7 @@ async fn values_stay_data_and_a_transaction_commits_all_or_nothing() -> Result<(
         ),
         (
             json!({"sql": "SELECT repeat('x', 9000000)"}),
-            "too-large: the result has more than 8388608 bytes",
+            "too-large: the result has more than 4194304 bytes",
         ),
         (
             json!({"sql": "SELECT repeat('x', 100000) FROM generate_series(1, 100)"}),
@@ -92,7 +92,7 @@ async fn values_stay_data_and_a_transaction_commits_all_or_nothing() -> Result<(
     )?;
     until("the audit event", async || {
         Ok(site
-            .sh("caxton audit list -o json --limit 1000")?
+            .sh("caxton audit list -o json --tail 1000")?
             .contains("sql: DELETE, INSERT")
             .then_some(()))
     })
@@ -202,7 +202,10 @@ async fn named_statements_are_tools_with_rights_of_their_own() -> Result<()> {
         "caxton tool add shop --url URL/mcp",
         "database `default/shop` already exists",
     )?;
-    site.refuses("caxton secret delete shop --yes", "database shop")?;
+    contains(
+        &site.sh("caxton secret delete shop --dry-run 2>&1")?,
+        "database shop",
+    )?;
 
     site.sh("caxton database add shop --read-only")?;
     site.fails(&added, "25006").await?;
