@@ -263,8 +263,8 @@ remote:
   # Addresses whose packets are dropped, even if `allow_from` has them.
   #deny_from:
 
-  # The addresses from which `caxton node proxy` sends, in the same form. They are trusted to name the address of each device,
-  # to which the two lists then apply. A device cannot connect directly from them.
+  # The addresses from which `caxton node proxy` sends, in the same form. They are trusted to name the address of each
+  # device, to which the two lists then apply. A device cannot connect directly from them.
   #proxies:
 
   # HOST:PORT at which devices reach this node; the host may be a DNS name. Unset: the IP address that the mesh
@@ -325,8 +325,8 @@ security:
   # signs them.
   #require_signed_deployment: true
 
-  # Whether this node, and each node that joins through it, must have encryption at rest and `isolation: process`. Give all
-  # nodes the same value.
+  # Whether this node, and each node that joins through it, must have encryption at rest and `isolation: process`. Give
+  # all nodes the same value.
   #require_protection: false
 
   # How long the node works without contact to a majority of the control nodes, 5s to 30d. A revocation can be withheld
@@ -385,8 +385,8 @@ agents:
   # tokens need `caxton tenant create` first, except in `default`. Give all nodes the same value.
   #create_tenants: true
 
-  # The largest `memory_bytes` that a deployment may ask for, 64MiB to 4GiB. Give all nodes the same value: a node with a
-  # lower one cannot run such an agent. Quotas limit the sum for a tenant.
+  # The largest `memory_bytes` that a deployment may ask for, 64MiB to 4GiB. Give all nodes the same value: a node with
+  # a lower one cannot run such an agent. Quotas limit the sum for a tenant.
   #memory_bytes_max: 256MiB
 
   # Versions of an agent's program that are kept for a rollback, 1 to 1000. They use disk space.
@@ -566,7 +566,8 @@ backup:
     # Instead of the region's public endpoint: an https URL. The bucket is then named in the path.
     #endpoint:
 
-# Copies of the cluster's state for SQL, dashboards and other services (docs/operating/mirror.md). Give all nodes the same settings.
+# Copies of the cluster's state for SQL, dashboards and other services (docs/operating/mirror.md). Give all nodes the
+# same settings.
 mirror:
   # postgres://USER@HOST/DATABASE, with `?sslmode=disable` for no TLS. Unset: no tables are written.
   #postgres_url:

@@ -377,7 +377,7 @@ error: `limits.memory_bytes` is out of range: `1TiB`, expected `64KiB` to `4GiB`
  --> node.yaml:2:17
   |
 2 |   memory_bytes: 1TiB
-  |                 ^^^^ at most `256MiB`
+  |                 ^^^^ at most `4GiB`
 ",
     );
 }
