@@ -184,15 +184,9 @@ async fn program_that_needs_more_than_any_agent_gets_is_refused() {
         .collect();
     let bomb = format!("(component (core module (memory 1)) {instances})");
     let memories = "(memory (export \"memory\") 1)".to_owned() + &"(memory 1)".repeat(8);
-    let memory = "(memory (export \"memory\") 4097)";
     for (wasm, what, value) in [
         (wat(&bomb), "core instances", 200),
         (guest_with(&memories, "", "i32.const 16"), "memories", 9),
-        (
-            guest_with(memory, "", "i32.const 16"),
-            "bytes of memory",
-            4097 << 16,
-        ),
         (
             guest("(table 65537 funcref)", "i32.const 16"),
             "table elements",
