@@ -31,7 +31,7 @@ prepare() {
     case $lang in
         rust)
             (cd "$root/sandbox/sdk-rust" \
-                && CARGO_TARGET_DIR="$cache/target-native" cargo test --quiet --locked --features authority,calls,tasks,wasi)
+                && CARGO_TARGET_DIR="$cache/target-native" cargo test --quiet --locked --features authority,calls,databases,tasks,wasi)
             cp "$root/rust-toolchain.toml" "$project/"
             # With the settings of sandbox/demos/build.sh, which has compiled the standard library and the SDK's libraries.
             mkdir "$project/.cargo"

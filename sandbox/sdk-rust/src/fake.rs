@@ -18,6 +18,7 @@ mod authority;
 #[cfg(feature = "calls")]
 mod calls;
 mod clock;
+#[cfg(feature = "databases")]
 mod databases;
 mod entities;
 mod external;

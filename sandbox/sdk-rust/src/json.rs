@@ -114,6 +114,7 @@ pub(crate) fn quote(text: &str) -> String {
     quoted + "\""
 }
 
+#[cfg(feature = "databases")]
 impl<'a> Json<'a> {
     pub(crate) fn source(self) -> &'a str {
         self.0

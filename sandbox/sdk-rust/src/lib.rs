@@ -371,6 +371,7 @@ impl Outgoing {
 #[cfg(feature = "tasks")]
 pub mod tasks;
 
+#[cfg(feature = "databases")]
 pub mod databases;
 
 #[cfg(test)]

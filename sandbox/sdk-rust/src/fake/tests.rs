@@ -3,6 +3,7 @@ use crate::sub_conversation;
 
 #[cfg(feature = "calls")]
 mod calls;
+#[cfg(feature = "databases")]
 mod databases;
 mod entities;
 mod http;
