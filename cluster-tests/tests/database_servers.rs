@@ -15,7 +15,7 @@ use tempfile::TempDir;
 /// Of the user `app`. It has what needs quotes elsewhere.
 pub(crate) const PASSWORD: &str = "p@ss w:rd=,é-0123";
 /// PostgreSQL does not run as root.
-const NOBODY: u32 = 65_534;
+const UNPRIVILEGED_ID: u32 = 65_534;
 const POSTGRES_PATH: &str = "PATH=$(ls -d /usr/lib/postgresql/*/bin 2>/dev/null | tail -n 1):$PATH";
 const CERTIFICATES: &str = "new='openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2'
     $new -subj /CN=ca -keyout ca.key -out ca.pem
@@ -54,7 +54,7 @@ impl DatabaseServer {
         let listeners = [TcpListener::bind((host, 0))?, TcpListener::bind((host, 0))?];
         let (address, second) = (listeners[0].local_addr()?, listeners[1].local_addr()?);
         if rustix::process::geteuid().is_root() {
-            chown(folder.path(), Some(NOBODY), Some(NOBODY))?;
+            chown(folder.path(), Some(UNPRIVILEGED_ID), Some(UNPRIVILEGED_ID))?;
         }
         let tls_address = if engine == Engine::Redis {
             second
@@ -112,7 +112,7 @@ impl DatabaseServer {
             .current_dir(&self.folder)
             .stdin(Stdio::null());
         if rustix::process::geteuid().is_root() {
-            command.uid(NOBODY).gid(NOBODY);
+            command.uid(UNPRIVILEGED_ID).gid(UNPRIVILEGED_ID);
         }
         command
     }

@@ -39,8 +39,8 @@ fn project_manager_runs_own_tenants_and_teams_and_no_others() -> Result<()> {
     )?;
     refused(
         "pam",
-        "group set web@shop --operator nobody",
-        "operator `nobody` not found",
+        "group set web@shop --operator unknown",
+        "operator `unknown` not found",
     )?;
     may("pam", "group set web@shop --operator bob,max")?;
     refused("bob", stop, denied)?;

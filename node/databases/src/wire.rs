@@ -53,7 +53,7 @@ impl Wire {
         poll_fn(|context| self.poll_send(context)).await
     }
 
-    /// Reads more bytes, and sends the output meanwhile: a server stops reading while nobody reads its replies.
+    /// Reads more bytes, and sends the output meanwhile: a server stops reading while its replies are unread.
     pub(crate) async fn receive(&mut self) -> io::Result<()> {
         self.input.reserve(READ_BYTES);
         let read = poll_fn(|context| {

@@ -27,7 +27,7 @@ use crate::{
 
 /// How long the digests of the server are relied on.
 const COMPARE_EVERY: Duration = Duration::from_secs(60);
-/// How often a node notes that it writes, and the leader removes the rows that nobody writes.
+/// How often a node notes that it writes, and the leader removes the rows that no node writes.
 const UPKEEP_EVERY: Duration = Duration::from_secs(5);
 /// The sessions of a node that has not written for so long are removed.
 const SILENCE_MAX: Duration = Duration::from_secs(30);

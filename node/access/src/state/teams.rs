@@ -80,7 +80,7 @@ impl Access {
         is_held: bool,
     ) -> Result<(), ChangeError> {
         self.active_tenant(tenant)?;
-        // SECURITY: whoever creates that group later would get the role.
+        // SECURITY: the members of a later group with that name would get the role.
         if is_held
             && !self
                 .operators

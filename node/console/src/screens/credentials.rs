@@ -161,7 +161,7 @@ pub(super) async fn sessions(visit: &Visit) -> Fetched<Page> {
         });
         section
             .note("Sign-ins by password or identity provider, on all nodes. One whose session was idle for too long, or whose node has restarted, is listed until its key expires. A session from a link or a certificate ends when that credential is revoked.")
-            .with(Table::new("Sign-ins", &["Operator", "Key", "Signed in", "Ends at the latest", "Action"], rows).or("Nobody has signed in with a password or an identity provider."))
+            .with(Table::new("Sign-ins", &["Operator", "Key", "Signed in", "Ends at the latest", "Action"], rows).or("No operator has signed in with a password or an identity provider."))
     });
     let remote = visit
         .get::<List<Session>>(&url(paths::SESSIONS, &visit.fields.pairs(&["cursor"])))

@@ -53,7 +53,7 @@ impl Rows {
 
 pub struct Connection {
     pub(crate) wire: Wire,
-    /// Batches that were sent and whose replies nobody waits for.
+    /// Batches that were sent and whose replies will be discarded.
     unread: usize,
 }
 

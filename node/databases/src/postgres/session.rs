@@ -37,7 +37,7 @@ const UNEXPECTED_ROWS: &str = "unexpected-rows";
 
 pub(crate) struct Session {
     pub(crate) connection: Connection,
-    /// The table of results with its schema, because a statement can change `search_path`; or why there is none.
+    /// The table of results with its schema, because a statement can change `search_path`. The error is the reason if it is missing.
     table: Result<String, String>,
     writes: u32,
 }

@@ -211,8 +211,8 @@ pub(crate) async fn set_database(call: &Call) -> Answer<Plan<'_>> {
     // A dry run creates no table.
     let inspected = inspect(call, node, &access, &address, &row, !call.is_dry_run).await;
     let (inspected, obstacle) = inspected.map_err(|failure| {
-        of_server(&failure).remedy(if failure.reason.starts_with("statement `") {
-            "correct the statement, or the tables that it names"
+        of_server(&failure).remedy(if failure.kind == FailureKind::Invalid {
+            "correct the statement or the database, as the reason says"
         } else {
             "check the server, the URL, the secret, and the settings `egress` of the node that leads"
         })
