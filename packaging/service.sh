@@ -3,6 +3,7 @@
 
 DROP_INS=/usr/lib/systemd/system/caxton.service.d
 DROP_IN=$DROP_INS/before-253.conf
+DATA_KEY=/etc/caxton/data.key
 
 systemd_runs() { [ -d /run/systemd/system ]; }
 
@@ -20,6 +21,15 @@ adapt_unit() {
         mkdir -p "$DROP_INS"
         ln -sf ../../../../share/caxton/before-253.conf "$DROP_IN"
     fi
+}
+
+# For a first installation. Existing data is left as it is, because encryption cannot be turned off again.
+create_data_key() {
+    if [ -e "$DATA_KEY" ] || [ -e /var/lib/caxton ] || [ -e /var/lib/private/caxton ]; then return; fi
+    (umask 077; od -An -N32 -v -tx1 /dev/urandom | tr -d ' \n' >"$DATA_KEY.new")
+    sync "$DATA_KEY.new"
+    mv "$DATA_KEY.new" "$DATA_KEY"
+    echo "The service encrypts its data with $DATA_KEY. Keep a copy elsewhere."
 }
 
 reload_systemd() {

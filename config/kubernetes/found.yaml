@@ -41,6 +41,8 @@ spec:
             - --server=https://127.0.0.1:8443
             - --data=/var/lib/caxton/node
             - --passphrase-file=/run/caxton/ca/passphrase
+          env:
+            - {name: CAXTON_ENCRYPTION_KEY_FILE, value: /run/caxton/data/key}
           resources:
             requests: {cpu: 500m, memory: 1Gi}
             limits: {memory: 1Gi}
@@ -51,8 +53,11 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /var/lib/caxton}
             - {name: ca, mountPath: /run/caxton/ca, readOnly: true}
+            - {name: data-key, mountPath: /run/caxton/data, readOnly: true}
       volumes:
         - name: data
           persistentVolumeClaim: {claimName: data-caxton-0}
         - name: ca
           secret: {secretName: caxton-ca, defaultMode: 0440}
+        - name: data-key
+          secret: {secretName: caxton-data, defaultMode: 0440}

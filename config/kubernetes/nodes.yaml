@@ -75,6 +75,7 @@ spec:
             - {name: data, mountPath: /var/lib/caxton}
             - {name: config, mountPath: /etc/caxton, readOnly: true}
             - {name: ca, mountPath: /run/caxton/ca, readOnly: true}
+            - {name: data-key, mountPath: /run/caxton/data, readOnly: true}
             - {name: join, mountPath: /run/caxton/join, readOnly: true}
             - {name: tmp, mountPath: /tmp}
       volumes:
@@ -82,6 +83,8 @@ spec:
           configMap: {name: caxton}
         - name: ca
           secret: {secretName: caxton-ca, defaultMode: 0440}
+        - name: data-key
+          secret: {secretName: caxton-data, defaultMode: 0440}
         # Exists only while nodes join.
         - name: join
           secret: {secretName: caxton-join, defaultMode: 0440, optional: true}

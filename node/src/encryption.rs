@@ -86,10 +86,14 @@ pub fn unlock(
         )
     };
     let Some(current) = kek(&settings.key_file, &settings.key, providers, folder)? else {
-        let key = settings
-            .key
-            .clone()
-            .ok_or_else(|| EncryptionError::NoKey(folder.to_owned()))?;
+        let Some(key) = settings.key.clone() else {
+            // Commands that root runs on the folder of the packaged service do not have its credential.
+            let kek = Kek::read(Path::new(caxton_config::SERVICE_KEY_FILE), folder).ok();
+            let vault = kek.and_then(|kek| Vault::unlock(folder, kek, None).ok());
+            return vault
+                .map(Some)
+                .ok_or_else(|| EncryptionError::NoKey(folder.to_owned()));
+        };
         // The node has not started with the new key yet.
         let previous =
             previous()?.ok_or_else(|| EncryptionError::OtherKey(folder.to_owned(), key))?;

@@ -22,6 +22,7 @@ cp -a %{caxton_files}/. %{buildroot}
 
 %post
 %include %{caxton_functions}
+if [ "$1" -eq 1 ]; then create_data_key; fi
 adapt_unit
 reload_systemd
 # A running node starts its binary for each compilation, so both must have the same version.

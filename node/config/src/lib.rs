@@ -67,6 +67,7 @@ mod remote;
 mod resolve;
 mod secret;
 mod sections;
+mod service_key;
 mod suggest;
 mod typing_mistakes;
 mod units;
@@ -101,6 +102,7 @@ pub use sections::{
     MessageAudit, Messages, Metrics, Mirror, Mode, Oidc, Pkcs11Settings, ProtectionLevel, Remote,
     SecretSettings, Security, Store, Trace, Workers,
 };
+pub use service_key::SERVICE_KEY_FILE;
 pub use users::{Origins, Users};
 
 pub use units::show_bytes;

@@ -11,6 +11,7 @@ use sha2::{Digest as _, Sha256};
 use super::{
     problem::{Mark, Position, Problem},
     raw::File,
+    service_key::{self, CREDENTIALS, SERVICE_KEY_FILE},
     typing_mistakes,
     units::{InvalidValue, shown},
     values::Given,
@@ -85,6 +86,8 @@ pub(super) struct Resolver<'a> {
     files: Vec<File>,
     /// Whether a part of a file was skipped, so that a value may be missing for that reason.
     is_partial: bool,
+    /// See [`service_key`].
+    service_key: Option<String>,
     pub(super) settings: Vec<Setting>,
     /// Names of the settings that differ from their defaults.
     changed: Vec<String>,
@@ -162,6 +165,7 @@ impl<'a> Resolver<'a> {
             environment,
             files,
             is_partial,
+            service_key: service_key::credential(environment),
             settings: Vec::new(),
             changed: Vec::new(),
             problems,
@@ -272,6 +276,34 @@ impl<'a> Resolver<'a> {
     }
 
     fn find(&self, key: &str) -> Option<Found> {
+        let given = self.find_given(key);
+        let of_service = |text: &str| {
+            Some(Found {
+                text: text.to_owned(),
+                origin: Origin::Environment(CREDENTIALS.to_owned()),
+                file: None,
+            })
+        };
+        let is_unset = |keys: &[&str]| keys.iter().all(|key| self.find_given(key).is_none());
+        let Some(credential) = &self.service_key else {
+            return given;
+        };
+        let is_default = is_unset(&["encryption.key_file", "encryption.key"]);
+        match (key, given) {
+            // The service's user cannot read the file itself.
+            ("encryption.key_file", Some(given)) if given.text == SERVICE_KEY_FILE => {
+                of_service(credential)
+            }
+            ("encryption.key_file", None) if is_default => of_service(credential),
+            ("isolation", None) if is_default => of_service("process"),
+            ("security.require_protection", None) if is_default && is_unset(&["isolation"]) => {
+                of_service("true")
+            }
+            (_, given) => given,
+        }
+    }
+
+    fn find_given(&self, key: &str) -> Option<Found> {
         if let Some(flag) = self.flags.iter().find(|flag| flag.key == key) {
             return Some(Found {
                 text: flag.text.clone(),

@@ -131,3 +131,50 @@ fn systemd_accepts_the_unit_file() {
         .collect();
     assert!(output.status.success() && ours.is_empty(), "{output_text}");
 }
+
+#[test]
+fn key_of_the_service_turns_on_what_the_configuration_leaves_open() {
+    check(
+        "LoadCredential",
+        &format!("data.key:{}", crate::SERVICE_KEY_FILE),
+    );
+    let absent = values("SetCredential")[0]
+        .strip_prefix("data.key:")
+        .unwrap();
+    let key = "1".repeat(64);
+    for (credential, settings, expected) in [
+        (absent, "", "- none false"),
+        (&key, "", "data.key process true"),
+        ("", "", "data.key process true"),
+        (&key, "isolation: none", "data.key none false"),
+        (
+            &key,
+            "encryption: {key_file: /own.key}",
+            "own.key none false",
+        ),
+        (
+            &key,
+            "encryption: {key_file: /etc/caxton/data.key}",
+            "data.key none false",
+        ),
+    ] {
+        let machine = Machine::new()
+            .write("run/data.key", credential)
+            .write("etc/caxton/node.yaml", settings);
+        let folder = machine.path("run");
+        let machine = machine.set("CREDENTIALS_DIRECTORY", folder.to_str().unwrap());
+        let config = machine.load(&Flags::default()).unwrap().config;
+        let file = config.encryption.key_file.unwrap_or_else(|| "-".into());
+        let file = file
+            .strip_prefix(&folder)
+            .or_else(|_| file.strip_prefix("/"))
+            .unwrap_or(&file);
+        let found = format!(
+            "{} {:?} {}",
+            file.display(),
+            config.isolation,
+            config.security.require_protection
+        );
+        assert_eq!(found.to_lowercase(), expected, "{settings}");
+    }
+}
