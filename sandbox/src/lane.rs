@@ -1,5 +1,6 @@
 //! Schedules reactions. Each starts on its caller's task; after 2 ms of processor time it continues
-//! in the slow lane: a separate runtime whose threads run at idle priority.
+//! in the slow lane: a separate runtime whose threads run at idle priority. One that only computes briefly between its waits stays,
+//! like a series of short reactions: in the slow lane each of its calls would wake another thread twice.
 //!
 //! So short reactions never wait behind long ones: measured with sixteen
 //! tenants spinning on two cores, a neighbour's round trip stays below 5 µs instead of 2 ms and more.
@@ -21,7 +22,8 @@ use crate::clock::{self, PollClock};
 /// start every demo program, short enough not to delay others noticeably.
 const FAST_BUDGET: Duration = Duration::from_millis(2);
 
-/// The same for an instance whose last reaction was long: it moves at the first interruption.
+/// The same for an instance whose last reaction was long: it moves at the first interruption. Also what a long reaction may use
+/// between two waits.
 const REPEAT_BUDGET: Duration = Duration::from_micros(250);
 
 /// A thread that loses its core for so long within one poll, which takes a millisecond, is starved.
@@ -117,7 +119,7 @@ impl SlowLane {
         F: Future + Send + 'static,
         F::Output: Send,
     {
-        let mut was_uninterrupted = true;
+        let (mut was_uninterrupted, mut before_wait) = (true, Duration::ZERO);
         let short = poll_fn(|context| {
             clock.poll_begins();
             let poll = work.as_mut().poll(context);
@@ -128,9 +130,13 @@ impl SlowLane {
                 // The first poll includes time in which the kernel ran another thread, so one late interruption proves nothing.
                 spent >= FAST_BUDGET && !was_uninterrupted
             };
+            if clock.is_waiting() {
+                before_wait = spent;
+            }
+            let is_busy = spent.saturating_sub(before_wait) >= REPEAT_BUDGET;
             match poll {
                 Poll::Ready(output) => Poll::Ready(Some(output)),
-                Poll::Pending if is_long && !clock.is_waiting() => Poll::Ready(None),
+                Poll::Pending if is_long && is_busy => Poll::Ready(None),
                 Poll::Pending => {
                     was_uninterrupted = false;
                     clock.use_thread_clock();
@@ -295,6 +301,28 @@ mod tests {
     fn slow_lane_runs_only_on_idle_processors() {
         assert_eq!(policy(true), Some(libc::SCHED_IDLE.to_string()));
         assert_eq!(policy(false), Some(libc::SCHED_OTHER.to_string()));
+    }
+
+    #[tokio::test]
+    async fn reaction_is_long_only_if_it_computes_between_its_waits() {
+        let lane = SlowLane::start(1, false).unwrap();
+        for (between, is_long) in [(Duration::ZERO, false), (REPEAT_BUDGET, true)] {
+            let clock = Arc::new(PollClock::new());
+            clock.reset(clock::now());
+            let own = Arc::clone(&clock);
+            let work = Box::pin(async move {
+                while own.in_poll() < FAST_BUDGET {}
+                own.wait_begins();
+                tokio::task::yield_now().await;
+                own.wait_ends();
+                let begun = own.in_poll();
+                while own.in_poll() < begun + between {}
+                tokio::task::yield_now().await;
+            });
+            let ran = lane.run(&clock, false, work).await.unwrap();
+            assert_eq!(ran.was_long, is_long);
+        }
+        lane.stop();
     }
 
     #[tokio::test]

@@ -35,6 +35,8 @@ pub struct Once<'a> {
     /// A UUID.
     pub key: &'a str,
     pub kept_for: Duration,
+    /// Whether no earlier attempt can have reached the server, so that PostgreSQL need not look for a result.
+    pub is_first: bool,
 }
 
 enum Connection {
@@ -158,7 +160,7 @@ impl Database {
     async fn results(
         &self,
         work: &Work,
-        once: Once<'_>,
+        mut once: Once<'_>,
         bytes_max: usize,
         traffic: &Traffic,
     ) -> Result<String, Error> {
@@ -176,6 +178,7 @@ impl Database {
                 Err(Error::Broken(_)) => self.idle().clear(),
                 result => return result,
             }
+            once.is_first = false;
         }
         self.attempt(
             Box::pin(self.connect()).await?,
@@ -263,7 +266,12 @@ impl Database {
                     }
                     session.obstacle()
                 }
-                Connection::Redis(mut connection) => connection.obstacle().await?,
+                Connection::Redis(mut connection) => {
+                    for name in &settings.commands {
+                        connection.refuse_unknown(name).await?;
+                    }
+                    connection.obstacle().await?
+                }
             };
             Ok((settings, obstacle.filter(|_| !self.settings.read_only)))
         };

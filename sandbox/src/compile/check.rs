@@ -248,11 +248,6 @@ pub(crate) fn needs(component: &Component, core_instances: usize) -> Result<Need
     at_most("memories", needs.memories, largest.memories)?;
     at_most("tables", needs.tables, largest.tables)?;
     at_most(
-        "bytes of memory",
-        as_count(needs.memory_min_bytes),
-        largest.memory_bytes,
-    )?;
-    at_most(
         "table elements",
         as_count(needs.table_min_elements),
         largest.table_elements,

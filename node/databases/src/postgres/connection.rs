@@ -150,7 +150,8 @@ impl Connection {
         });
     }
 
-    /// Queues a statement without a NUL, with at most 65,535 parameters. The server stops it after `rows_max` rows, unless that is 0.
+    /// Queues a statement without a NUL, with at most 65,535 parameters. Unless `rows_max` is 0, the server describes its columns, and stops
+    /// it after so many rows.
     pub(super) fn queue_bounded(&mut self, sql: &str, parameters: &[Option<&str>], rows_max: u32) {
         self.parse(sql);
         self.put(Some(b'B'), |output| {
@@ -163,7 +164,9 @@ impl Connection {
             }
             output.put_u16(0);
         });
-        self.put(Some(b'D'), |output| output.put_slice(b"P\0"));
+        if rows_max > 0 {
+            self.put(Some(b'D'), |output| output.put_slice(b"P\0"));
+        }
         self.put(Some(b'E'), |output| {
             output.put_u8(0);
             output.put_u32(rows_max);

@@ -221,7 +221,7 @@ impl Session {
             connection.queue_bounded(&statement.sql, &parameters, rows_max);
         }
         let has_written = "SELECT pg_catalog.pg_current_xact_id_if_assigned()";
-        match table {
+        match table.filter(|_| !once.is_first) {
             Some(table) => connection.queue(
                 &format!("{has_written}, (SELECT result FROM {table} WHERE key = $1)"),
                 &[Some(once.key)],
@@ -235,17 +235,15 @@ impl Session {
             .and_then(|first| all.get(first..))
             .ok_or_else(Error::malformed)?;
         if let Some(stored) = state.text(1) {
-            self.end("ROLLBACK");
+            self.connection.queue("ROLLBACK", &[]);
             return Ok(stored.to_owned());
         }
         check_rows(statements, results, settings.rows_max)?;
         let json = results_json(results, bytes_max)?;
         match (state.text(0), table) {
-            (None, _) => self.end(if settings.read_only {
-                "ROLLBACK"
-            } else {
-                "COMMIT"
-            }),
+            // It is sent in one batch with the reset.
+            (None, _) if settings.read_only => self.connection.queue("ROLLBACK", &[]),
+            (None, _) => self.connection.queue("COMMIT", &[]),
             (Some(_), Some(table)) => self.commit(table, &json, once).await?,
             // SECURITY: a statement can lift `READ ONLY`, but nothing is committed.
             (Some(_), None) if settings.read_only => {

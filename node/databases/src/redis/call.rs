@@ -72,6 +72,18 @@ impl Connection {
         self.reply(bytes_max).await
     }
 
+    /// Fails if the server says that it has no such command.
+    pub(crate) async fn refuse_unknown(&mut self, name: &str) -> Result<(), Error> {
+        self.queue(&["COMMAND", "INFO", name].map(str::as_bytes));
+        match self.reply(1 << 20).await {
+            Ok(reply) if reply == "[null]" => Err(caxton_egress::FailureKind::Invalid
+                .because(format!("the server has no command `{name}`"))
+                .into()),
+            Ok(_) | Err(Error::Refused(_)) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Why this connection cannot write.
     pub(crate) async fn obstacle(&mut self) -> Result<Option<String>, Error> {
         self.queue(&["EVAL", PROBE, "1", &format!("{KEY_PREFIX}probe")].map(str::as_bytes));

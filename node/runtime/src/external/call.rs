@@ -345,6 +345,13 @@ impl Call<'_> {
         let _ended = self.events.send(event).await;
     }
 
+    /// Whether this call was certainly not made before. A durable message may have been handled before a crash.
+    pub(super) fn is_first_attempt(&self) -> bool {
+        self.retries.made == 0
+            && self.caller.handled.delivery == Delivery::AtMostOnce
+            && !self.caller.is_remote
+    }
+
     /// The same for each attempt of the reaction, and different for each agent, entity, message and call.
     pub(super) fn idempotency_key(&self) -> String {
         let Caller { id, handled, .. } = self.caller;

@@ -187,6 +187,7 @@ impl Call<'_> {
             Once {
                 key: &key,
                 kept_for,
+                is_first: self.is_first_attempt(),
             },
             self.caller.limits.external_bytes,
             &self.record.traffic,

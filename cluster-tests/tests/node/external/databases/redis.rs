@@ -54,6 +54,10 @@ async fn only_permitted_commands_are_sent_and_values_stay_data() -> Result<()> {
         "caxton database add shop --command get,select",
         "`SELECT` cannot be permitted",
     )?;
+    site.refuses(
+        "caxton database add shop --command llen,dbsiez",
+        "the server has no command `DBSIEZ`",
+    )?;
     site.sh("caxton database add shop --command llen,dbsize")?;
     site.fails(&commands(&json!([["GET", "none"]])), "denied")
         .await?;
