@@ -6,14 +6,17 @@ use std::{
     os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
     sync::Arc,
+    time::Duration,
 };
 
 use caxton_aws::{AwsError, Bucket};
 use caxton_config::{BackupLocation, Config};
 use caxton_files::durable;
-use tokio::task::spawn_blocking;
+use tokio::{sync::Semaphore, task::spawn_blocking, time::timeout};
 
 use crate::names::{BackupName, PREFIX, SUFFIX, newest};
+
+const FOLDER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Backups cannot be stored or found.
 #[derive(Debug, thiserror::Error)]
@@ -43,6 +46,24 @@ pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
     spawn_blocking(work).await?
+}
+
+/// A network file system can stall for ever. Later work then waits for the same thread, and takes no other.
+async fn in_folder<T: Send + 'static>(
+    time: Duration,
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    static THREAD: Semaphore = Semaphore::const_new(1);
+    let done = timeout(time, async {
+        let thread = THREAD.acquire().await;
+        blocking(move || {
+            let _until_done = thread;
+            work()
+        })
+        .await
+    });
+    let stalled = format!("the folder has not answered within {} s", time.as_secs());
+    (done.await).map_err(|_late| io::Error::new(io::ErrorKind::TimedOut, stalled))?
 }
 
 fn file_names(folder: &Path) -> io::Result<Vec<String>> {
@@ -102,7 +123,7 @@ impl Storage {
         let names = match self {
             Self::Folder(folder) => {
                 let folder = folder.clone();
-                blocking(move || file_names(&folder)).await?
+                in_folder(FOLDER_TIMEOUT, move || file_names(&folder)).await?
             }
             Self::S3(bucket, prefix) => names_in(bucket, prefix).await?,
         };
@@ -116,7 +137,9 @@ impl Storage {
         match self {
             Self::Folder(folder) => {
                 let (folder, name) = (folder.clone(), name.clone());
-                blocking(move || copy_into(&folder, &name, &file)).await?;
+                // A second more for each MiB.
+                let time = FOLDER_TIMEOUT + Duration::from_secs(file.metadata()?.len() >> 20);
+                in_folder(time, move || copy_into(&folder, &name, &file)).await?;
             }
             Self::S3(bucket, prefix) => {
                 bucket
@@ -131,7 +154,7 @@ impl Storage {
         match self {
             Self::Folder(folder) => {
                 let file = folder.join(name.to_string());
-                blocking(move || fs::remove_file(file)).await?;
+                in_folder(FOLDER_TIMEOUT, move || fs::remove_file(file)).await?;
             }
             Self::S3(bucket, prefix) => bucket.delete(&format!("{prefix}{name}")).await?,
         }
@@ -182,4 +205,20 @@ pub fn open_in_s3(config: &Config, url: &str, file: &mut File) -> Result<String,
     runtime.block_on(bucket.get(&key, file))?;
     file.rewind()?;
     Ok(url)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn stalled_folder_fails_and_occupies_one_thread() {
+        let (release, stalled) = std::sync::mpsc::channel::<()>();
+        let brief = Duration::from_millis(10);
+        let first = in_folder(brief, move || Ok(stalled.recv())).await;
+        assert_eq!(first.unwrap_err().kind(), io::ErrorKind::TimedOut);
+        assert!(in_folder(brief, || Ok(())).await.is_err());
+        drop(release);
+        in_folder(FOLDER_TIMEOUT, || Ok(())).await.unwrap();
+    }
 }
