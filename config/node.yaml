@@ -365,7 +365,7 @@ messages:
   # Each tenant can use this much memory.
   #tenant_in_flight_bytes_max: 64MiB
 
-  # Delivery attempts before a message becomes a dead letter, 1 to 100.
+  # Delivery attempts before a durable message becomes a dead letter, 1 to 100.
   #attempts_max: 4
 
   # Pause before the second attempt, 1ms to 1m. Each further pause is twice as long, up to backoff_max.
@@ -434,7 +434,7 @@ limits:
   # Bytes that the node copies for one call, 1KiB to 64MiB.
   #copy_bytes: 1MiB
 
-  # Size of one message, 1KiB to 16MiB; not above copy_bytes or outgoing_bytes.
+  # Size of one message that the program sends or receives, 1KiB to 16MiB; not above copy_bytes or outgoing_bytes.
   # Multiplied by messages.mailbox_max, this is the largest size of an agent's queue.
   #message_bytes: 256KiB
 
@@ -487,7 +487,7 @@ limits:
   # Retries of a model that is busy, cannot be reached or answers with 5xx, 0 to 20.
   #model_retries: 0
 
-  # The same for HTTP requests of any method and for tools, 0 to 20. A server that ignores Idempotency-Key
+  # The same for HTTP requests of any method, tools and databases, 0 to 20. A server that ignores Idempotency-Key
   # may act twice.
   #call_retries: 0
 

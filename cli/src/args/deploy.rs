@@ -131,7 +131,7 @@ pub struct SettingFlags {
     /// Maximum number of entities; by default 1000000
     #[arg(long, value_name = "N", help_heading = "Entities")]
     pub entities_max: Option<u64>,
-    /// An entity without timers is deleted after this time without a message, such as 30d; by default `never`
+    /// An entity without timers is deleted this long after its last successful reaction, such as 30d; by default `never`
     #[arg(long, value_name = "DURATION", value_parser = parse_expiry, help_heading = "Entities")]
     pub expire_after: Option<Expiry>,
 }

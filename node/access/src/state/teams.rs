@@ -118,7 +118,7 @@ impl Access {
         self.refuse_deleting(tenant)?;
         let missing = || {
             ChangeError::Invalid(format!(
-                "tenant `{tenant}` was not created by an operator: caxton tenant quota {tenant} --none"
+                "tenant `{tenant}` was not created by an operator: caxton tenant create {tenant}"
             ))
         };
         self.tenants

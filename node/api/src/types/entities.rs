@@ -24,7 +24,7 @@ pub struct EntitySettings {
         deserialize_with = "whole::option"
     )]
     pub idle_after_ms: Option<u64>,
-    /// An entity without timers is deleted after this time without a message, a second to ten years; absent: never.
+    /// An entity without timers is deleted this long after its last successful reaction, a second to ten years; absent: never.
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
