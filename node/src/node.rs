@@ -258,6 +258,9 @@ impl Node {
             (tasks.clone(), stop.clone()),
         );
 
+        store.sealing().attach(external.tenant_keys());
+        external.open_tenant_keys().await;
+
         let drain = Arc::new(Drain::open(&folder));
         let traces = TraceRing::new(config.trace.hops_max);
         let traces = Arc::new(traces.with_contents(config.trace.content_bytes));

@@ -1,6 +1,6 @@
 //! What the classes of agents mean for calls and traces. Authorization decides where a message may go.
 
-use caxton_capabilities::{Classification, Principal};
+use caxton_capabilities::{Address, Classification, Principal};
 
 use super::{core::NoRoute, handle::Gateway};
 use crate::envelope::{Envelope, Step};
@@ -26,7 +26,13 @@ impl Gateway {
         }
     }
 
-    /// The step without what a restricted agent has received or written; `None` if that is all of it.
+    /// Whether the clients that listen to a topic get the publications of an agent. They have no class, and so count as internal.
+    pub(super) fn may_reach_clients(&self, publisher: &Address) -> bool {
+        let class = self.0.parts.trust.now().snapshot().class(publisher);
+        class.is_none_or(|class| class.sends <= Classification::Internal)
+    }
+
+    /// The step without what a restricted agent has received or written; `None` if that is all of it. Audits what such an agent reads.
     pub(super) fn without_restricted(&self, envelope: &Envelope, mut step: Step) -> Option<Step> {
         let is_restricted = |party: &Principal| {
             let agent = party.as_agent();
@@ -39,6 +45,13 @@ impl Gateway {
                 if is_restricted(&envelope.sender) || is_restricted(&envelope.receiver) =>
             {
                 return None;
+            }
+            // The message of an operator was audited when it was sent.
+            Step::Started { .. } | Step::Answered
+                if is_restricted(&envelope.receiver)
+                    && !matches!(envelope.sender, Principal::Operator(_)) =>
+            {
+                self.0.parts.denials.read_restricted(envelope);
             }
             // The program chooses its errors, and the paths of its requests.
             Step::Failed { reason, .. } | Step::DeadLettered { reason }

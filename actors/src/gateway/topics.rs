@@ -73,7 +73,9 @@ impl Gateway {
     /// The same for a message of an agent to the node, if it is a publication.
     pub(super) fn announce_sent(&self, envelope: &Arc<Envelope>) {
         let topic = envelope.topic().and_then(|name| name.parse().ok());
-        if let Some((publisher, topic)) = envelope.sender.as_agent().zip(topic) {
+        if let Some((publisher, topic)) = envelope.sender.as_agent().zip(topic)
+            && self.may_reach_clients(publisher)
+        {
             let channel = Channel::Topic(publisher.tenant.clone(), topic);
             self.0.waiting.listeners.send(&channel, envelope);
         }

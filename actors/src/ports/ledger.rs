@@ -30,6 +30,9 @@ pub enum LedgerError {
     /// The store cannot be read.
     #[error("the store cannot be read: {0}")]
     Unreadable(Arc<str>),
+    /// This node cannot use the key of a tenant, which encrypts its restricted content.
+    #[error("{0}")]
+    Locked(Arc<str>),
     /// Too many operations are waiting.
     #[error("the store is busy")]
     Busy,
@@ -69,6 +72,7 @@ impl LedgerError {
             Self::Unwritable(_)
             | Self::DiskFull
             | Self::Unreadable(_)
+            | Self::Locked(_)
             | Self::Busy
             | Self::Moving
             | Self::Closed

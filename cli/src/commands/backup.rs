@@ -304,6 +304,10 @@ pub(super) async fn restore(app: &App, args: Restore) -> Result<Exit, CliError> 
     }
     progress.step(&format!("  restoring {} …", selection.counts()));
     let (archive, mut contents) = (Arc::new(archive), Contents::default());
+    if let Some(classes) = archive.classes_step(selection.agents.iter().chain(&selection.entities))
+    {
+        client.succeed(step(classes).endless()).await?;
+    }
     if !selection.has_only_entities {
         let agents = selection.agents.clone();
         let sent = send(&client, Arc::clone(&archive), agents, args.anywhere).await?;

@@ -4,6 +4,7 @@
 //! - `operators`: operators, their deployment keys and API keys
 //! - `logins`: passwords, and the keys of sessions of the console
 //! - `tenants`: tenants and quotas
+//! - `tenant_keys`: the keys of restricted content
 //! - `groups`: the groups of agents
 //! - `teams`: groups of operators that belong to a tenant, and the roles of groups
 //! - `policies`: policy documents
@@ -29,6 +30,7 @@ mod rows;
 mod secrets;
 mod table;
 mod teams;
+mod tenant_keys;
 mod tenants;
 
 pub use external::{
@@ -43,6 +45,7 @@ pub(crate) use rows::{Class, Edited};
 pub use secrets::{ALL_AGENTS, AwsSource, Binding, PreviousValue, SecretRow};
 pub use table::Table;
 pub use teams::Team;
+pub use tenant_keys::TenantKeyRow;
 pub use tenants::TenantRow;
 
 /// Who made a change, when and why.
@@ -85,6 +88,8 @@ pub struct Access {
     /// The class of each agent that was given one. It outlasts the agent, like its dead letters.
     #[serde(default)]
     pub classes: Table<Address, AgentClass>,
+    #[serde(default)]
+    pub tenant_keys: Table<Address, TenantKeyRow>,
     /// How often all sessions of the console were ended. A session ends when this changes.
     #[serde(default)]
     pub sign_outs: u64,
@@ -159,6 +164,7 @@ impl Access {
         add(&mut self.databases, &other.databases);
         add(&mut self.groups, &other.groups);
         add(&mut self.classes, &other.classes);
+        self.adopt_tenant_keys(other);
     }
 
     /// The export.

@@ -55,6 +55,18 @@ pub(crate) async fn restore(call: &Call) -> Answer<Plan<'_>> {
                 // It can add an administrator, which raises an alert.
                 call.edit(edit.event(EventType::OperatorUpdated)).await?;
             }
+            Restored::Classes(export) => {
+                let (before, effect) = (call.context.access(), "the classes and keys of a backup");
+                let mut after = caxton_access::state::Access::clone(&before);
+                after.adopt(&export);
+                if after != *before {
+                    call.edit(Edit::new(effect, |access| {
+                        access.adopt(&export);
+                        Ok(())
+                    }))
+                    .await?;
+                }
+            }
             Restored::Devices(rows) => {
                 if let Some(devices) = &call.node()?.devices
                     && let added @ 1.. = devices.adopt_keys(rows).await?

@@ -102,6 +102,7 @@ impl Partitions {
             disk: Arc::new(Folder::new(&parts.data, parts.options)),
             clock: parts.environment.clone(),
             options: parts.options,
+            sealing: parts.store.sealing().clone(),
         });
         let partitions = Arc::new(Self {
             parts,

@@ -21,7 +21,7 @@ use super::{
         IdKey, MessageRow, agent_key, agent_of, dead_key, decode, encode, is_outbox_key,
         message_key, pending_key, stamped,
     },
-    transaction::{Applied, Group, StoredMessage},
+    transaction::{Applied, Group},
 };
 
 /// The sequence of a message that another ledger has settled, and whose idempotency key was imported.
@@ -152,10 +152,7 @@ impl Group<'_> {
     ) -> Applied<()> {
         let mut read = Vec::with_capacity(messages.len());
         for (envelope, attempts) in messages {
-            let new = StoredMessage {
-                request: None,
-                ..new_message(agent_of(agent), envelope)?
-            };
+            let new = new_message(agent_of(agent), envelope)?;
             read.push((self.message(&new.id)?, new, *attempts));
         }
         for (known, new, attempts) in read {

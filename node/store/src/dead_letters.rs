@@ -111,12 +111,13 @@ pub struct FoundLetter {
 pub struct Replayed {
     /// Its new position in the queue.
     pub acceptance: Acceptance,
-    /// The message, which is now durable.
+    /// The message as it is stored, which is now durable.
     pub envelope: Arc<Envelope>,
 }
 
 impl StoredLedger {
-    /// At most `limit` dead letters that match `filter`, the newest first, starting behind `after`.
+    /// At most `limit` dead letters that match `filter`, the newest first, starting behind `after`. Content whose key this node
+    /// lacks is empty, so that one tenant's key does not hide the letters of all.
     ///
     /// # Errors
     /// The store cannot be read.
@@ -126,7 +127,13 @@ impl StoredLedger {
         after: Option<DeadLetterCursor>,
         limit: usize,
     ) -> Result<Vec<DeadLetter>, LedgerError> {
-        self.read(|reader| reader.dead_letters(filter, after, limit))
+        let mut found = self.read(|reader| reader.dead_letters(filter, after, limit))?;
+        for letter in &mut found {
+            if self.sealing.open_message(&mut letter.envelope).is_err() {
+                Arc::make_mut(&mut letter.envelope).content = Arc::default();
+            }
+        }
+        Ok(found)
     }
 
     /// Searches dead letters from the oldest to the newest, starting behind `after`: at most `limit` letters, and a
@@ -159,7 +166,11 @@ impl StoredLedger {
     /// # Errors
     /// The store cannot be read.
     pub fn dead_letter(&self, id: MessageId) -> Result<Option<DeadLetter>, LedgerError> {
-        self.read(|reader| reader.dead_letter(id))
+        let mut found = self.read(|reader| reader.dead_letter(id))?;
+        if let Some(letter) = &mut found {
+            self.sealing.open_message(&mut letter.envelope)?;
+        }
+        Ok(found)
     }
 
     /// The number of dead letters.
@@ -205,7 +216,7 @@ impl StoredLedger {
         Ok(self.read(|reader| reader.key_count())? * crate::KEY_DISK_BYTES)
     }
 
-    /// Deletes the dead letter of a message and returns it; `None` if the message has none.
+    /// Deletes the dead letter of a message and returns it as it was stored; `None` if the message has none.
     pub fn take_dead_letter(
         &self,
         id: MessageId,

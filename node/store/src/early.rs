@@ -11,7 +11,7 @@ use futures_util::future::BoxFuture;
 
 use super::{
     handle::StoredLedger,
-    ledger::{new_message, settlement_row, written_bytes},
+    ledger::written_bytes,
     queue::WAITING_MAX,
     store::SMALL_BYTES,
     tables::message_key,
@@ -60,7 +60,7 @@ impl StoredLedger {
         if envelope.content.len() > BYTES_MAX || self.uncommitted()?.has_queued_messages() {
             return None;
         }
-        let new = new_message(agent, envelope).ok()?;
+        let new = self.sealed_message(agent, envelope).ok()?;
         let terms = EarlyTerms {
             bytes: SMALL_BYTES + new.envelope.len(),
             ..EarlyTerms::default()
@@ -82,7 +82,7 @@ impl StoredLedger {
         if sent + written_bytes(&settlement.writes) > BYTES_MAX {
             return None;
         }
-        let (bytes, row) = settlement_row(settlement.clone()).ok()?;
+        let (bytes, row) = self.settlement_row(settlement.clone()).ok()?;
         let terms = EarlyTerms {
             bytes,
             follows,

@@ -23,6 +23,7 @@ use super::{
     queue::{Queue, Task, WAITING_MAX},
     read::{KvUsage, MessageState, ReadError, Reader},
     recent::Tables,
+    sealing::Sealing,
     store::SMALL_BYTES,
     tables::NODE_PREFIX,
     transaction::{Applied, Group},
@@ -51,6 +52,7 @@ pub struct StoredLedger {
     pub(super) source: Source,
     /// See [`Self::for_agents`].
     is_for_agents: bool,
+    pub(super) sealing: Sealing,
 }
 
 impl fmt::Debug for StoredLedger {
@@ -104,10 +106,11 @@ impl Source {
 }
 
 impl StoredLedger {
-    pub(super) const fn new(source: Source) -> Self {
+    pub(super) fn new(source: Source) -> Self {
         Self {
             source,
             is_for_agents: false,
+            sealing: Sealing::default(),
         }
     }
 
@@ -116,8 +119,8 @@ impl StoredLedger {
     #[must_use]
     pub fn for_agents(&self) -> Self {
         Self {
-            source: self.source.clone(),
             is_for_agents: true,
+            ..self.clone()
         }
     }
 

@@ -6,6 +6,7 @@ use futures_util::future::BoxFuture;
 
 use super::{
     handle::StoredLedger,
+    ledger::refused,
     queue::WAITING_NEW_MAX,
     read::KvEntry,
     store::{KEY_BYTES_MAX, SMALL_BYTES},
@@ -93,19 +94,49 @@ impl StoredLedger {
     fn write_key(
         &self,
         agent: AgentId,
-        row: KeyRow,
+        mut row: KeyRow,
     ) -> BoxFuture<'static, Result<KvWritten, LedgerError>> {
-        let KeyRow { key, value, .. } = &row;
-        if key.len() > KEY_BYTES_MAX {
+        let digests = match self.seal_key(agent, &mut row) {
+            Ok(digests) => digests,
+            Err(error) => return refused(error),
+        };
+        let bytes = SMALL_BYTES + row.key.len() + row.value.as_ref().map_or(0, Vec::len);
+        let agent = agent_key(agent);
+        let written = self.submit(bytes, WAITING_NEW_MAX, move |group| {
+            group.write_key(&agent, &row)
+        });
+        Box::pin(async move {
+            Ok(match (written.await?, digests) {
+                (KvWritten::Changed(found), Some((own, stored))) if found == Some(stored) => {
+                    KvWritten::Changed(Some(own))
+                }
+                (written, _) => written,
+            })
+        })
+    }
+
+    /// Gives the value and the expected digest their stored forms. Returns the [digests](Self::digests) of the present value.
+    fn seal_key(
+        &self,
+        agent: AgentId,
+        row: &mut KeyRow,
+    ) -> Result<Option<(Digest, Digest)>, LedgerError> {
+        if row.key.len() > KEY_BYTES_MAX {
             let max = u64::try_from(KEY_BYTES_MAX).unwrap_or(u64::MAX);
             let what = "bytes in the name of a key";
-            return Box::pin(async move { Err(LedgerError::Quota { what, max }) });
+            return Err(LedgerError::Quota { what, max });
         }
-        let bytes = SMALL_BYTES + key.len() + value.as_ref().map_or(0, Vec::len);
-        let agent = agent_key(agent);
-
-        self.submit(bytes, WAITING_NEW_MAX, move |group| {
-            group.write_key(&agent, &row)
-        })
+        let owner = self.owner(row.entity.as_ref().map_or(agent, |entity| entity.agent))?;
+        (self.sealing).seal_values(owner.as_ref(), row.value.iter_mut())?;
+        if row.expected == KvExpected::Anything {
+            return Ok(None);
+        }
+        let digests = self.digests(agent, &row.key)?;
+        if let Some((own, stored)) = digests
+            && row.expected == KvExpected::Value(own)
+        {
+            row.expected = KvExpected::Value(stored);
+        }
+        Ok(digests)
     }
 }

@@ -1,4 +1,4 @@
-//! Implements the actors' `Ledger`. Rows are encoded on the callers' threads.
+//! Implements the actors' `Ledger`.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -25,7 +25,7 @@ use super::{
     requests::{RequestRow, StoredReply},
     store::{KEY_BYTES_MAX, SMALL_BYTES},
     tables::{MessageRow, agent_key, agent_of, encode_sized, message_key},
-    transaction::{MarkRow, SettlementRow, StoredMessage},
+    transaction::{LetterRow, MarkRow, SettlementRow, StoredMessage},
     uncommitted::Uncommitted,
 };
 
@@ -45,7 +45,7 @@ impl Ledger for StoredLedger {
         agent: AgentId,
         envelope: Arc<Envelope>,
     ) -> BoxFuture<'static, Result<Acceptance, LedgerError>> {
-        match new_message(agent, &envelope) {
+        match self.sealed_message(agent, &envelope) {
             Ok(new) => {
                 let bytes = SMALL_BYTES + new.envelope.len();
                 let mut queued = self.uncommitted().map(Uncommitted::queue_message);
@@ -85,7 +85,7 @@ impl Ledger for StoredLedger {
         agent: AgentId,
         envelope: Arc<Envelope>,
     ) -> BoxFuture<'static, Result<Acceptance, LedgerError>> {
-        match new_message(agent, &envelope) {
+        match self.sealed_message(agent, &envelope) {
             Ok(new) => {
                 let (bytes, arrival) = (
                     SMALL_BYTES + new.envelope.len(),
@@ -103,7 +103,7 @@ impl Ledger for StoredLedger {
         &self,
         settlement: Settlement,
     ) -> BoxFuture<'static, Result<Vec<Acceptance>, LedgerError>> {
-        match settlement_row(settlement) {
+        match self.settlement_row(settlement) {
             Ok((bytes, row)) => self.submit(bytes, WAITING_MAX, move |group| group.settle(&row)),
             Err(error) => refused(error),
         }
@@ -115,7 +115,11 @@ impl Ledger for StoredLedger {
         after: u64,
         limit: usize,
     ) -> Result<Vec<Pending>, LedgerError> {
-        self.read(|reader| reader.pending(agent, after, limit))
+        let mut found = self.read(|reader| reader.pending(agent, after, limit))?;
+        for one in &mut found {
+            self.sealing.open_message(&mut one.envelope)?;
+        }
+        Ok(found)
     }
 
     fn next_pending(&self, agent: AgentId, after: u64) -> Result<Option<u64>, LedgerError> {
@@ -131,7 +135,11 @@ impl Ledger for StoredLedger {
         let Some((agent, sequence)) = self.position_of(message)? else {
             return Ok(None);
         };
-        self.read(|reader| reader.committed_envelope(agent, sequence))
+        let mut found = self.read(|reader| reader.committed_envelope(agent, sequence))?;
+        if let Some(envelope) = &mut found {
+            self.sealing.open_message(envelope)?;
+        }
+        Ok(found)
     }
 
     fn position_of(&self, message: MessageId) -> Result<Option<(AgentId, u64)>, LedgerError> {
@@ -169,11 +177,16 @@ impl Ledger for StoredLedger {
     }
 
     fn keyed_request(&self, request: MessageId) -> Result<Option<KeyedRequest>, LedgerError> {
-        self.read(|reader| reader.keyed_request(request))
+        let mut found = self.read(|reader| reader.keyed_request(request))?;
+        if let Some(reply) = found.as_mut().and_then(|found| found.reply.as_mut()) {
+            self.sealing.open_message(reply)?;
+        }
+        Ok(found)
     }
 
     fn kv_get(&self, agent: AgentId, key: &str) -> Result<Option<Vec<u8>>, LedgerError> {
-        self.read(|reader| reader.kv_get(agent, key))
+        let stored = self.read(|reader| reader.kv_get(agent, key))?;
+        (stored.map(|stored| self.sealing.open_value(stored))).transpose()
     }
 
     fn kept_bytes(&self, agent: AgentId) -> Result<u64, LedgerError> {
@@ -244,10 +257,12 @@ impl Ledger for StoredLedger {
     fn save_migrated(
         &self,
         record: AgentRecord,
-        writes: Writes,
+        mut writes: Writes,
     ) -> BoxFuture<'static, Result<u64, LedgerError>> {
         let agent = agent_key(record.id);
-        match check_keys(&writes).and_then(|()| encode_agent(&record)) {
+        let values = writes.values_mut().flatten();
+        let sealed = self.sealing.seal_values(Some(&record.address), values);
+        match (sealed.and(check_keys(&writes))).and_then(|()| encode_agent(&record)) {
             Ok(row) => self.submit(
                 SMALL_BYTES + row.len() + written_bytes(&writes),
                 WAITING_MAX,
@@ -274,7 +289,7 @@ impl Ledger for StoredLedger {
     }
 
     fn put_dead_letter(&self, letter: DeadLetter) -> BoxFuture<'static, Result<(), LedgerError>> {
-        match letter_row(message_key(letter.envelope.id), &letter) {
+        match self.sealed_letter(letter) {
             Ok(row) => self.submit(SMALL_BYTES + row.letter.len(), WAITING_MAX, move |group| {
                 group.put_dead_letter(&row)
             }),
@@ -289,7 +304,7 @@ pub(super) fn refused<T: Send + 'static>(
     Box::pin(async move { Err(error) })
 }
 
-/// Encodes a message on the caller's thread, to relieve the writer.
+/// Encodes a message that is in its stored form.
 pub(super) fn new_message(
     agent: AgentId,
     envelope: &Envelope,
@@ -299,67 +314,91 @@ pub(super) fn new_message(
         entity: envelope.entity().cloned(),
         id: message_key(envelope.id),
         envelope: encode_sized(envelope, ENVELOPE_BYTES + envelope.content.len())?,
-        request: has_idempotency_key(envelope.id).then(|| RequestRow::of(envelope)),
+        request: None,
     })
 }
 
-pub(super) fn settlement_row(
-    settlement: Settlement,
-) -> Result<(usize, SettlementRow), LedgerError> {
-    let Settlement {
-        agent,
-        entity,
-        mark,
-        writes,
-        outgoing,
-        replies,
-        refused,
-    } = settlement;
-    check_keys(&writes)?;
-    let mark = match mark {
-        Mark::None => MarkRow::None,
-        Mark::If {
-            message,
-            key,
-            value,
-        } => MarkRow::If {
-            id: message_key(message),
-            key,
-            value,
-        },
-        Mark::Done(id) => MarkRow::Done(message_key(id)),
-        Mark::Retry { message, attempts } => MarkRow::Retry {
-            id: message_key(message),
-            attempts,
-        },
-        Mark::Dead(letter) => MarkRow::Dead(letter_row(message_key(letter.envelope.id), &letter)?),
-    };
-    let outgoing: Result<Vec<_>, _> = outgoing
-        .iter()
-        .map(|(to, envelope)| new_message(*to, envelope))
-        .collect();
-    let replies: Result<Vec<_>, LedgerError> = replies
-        .iter()
-        .map(|(request, reply)| {
+/// Rows are sealed and encoded on the caller's thread, to relieve the writer.
+impl StoredLedger {
+    pub(super) fn sealed_message(
+        &self,
+        agent: AgentId,
+        envelope: &Envelope,
+    ) -> Result<StoredMessage, LedgerError> {
+        Ok(StoredMessage {
+            request: has_idempotency_key(envelope.id).then(|| RequestRow::of(envelope)),
+            ..new_message(agent, &*self.sealing.seal_message(envelope)?)?
+        })
+    }
+
+    fn sealed_letter(&self, letter: DeadLetter) -> Result<LetterRow, LedgerError> {
+        letter_row(
+            message_key(letter.envelope.id),
+            &self.sealing.seal_letter(letter)?,
+        )
+    }
+
+    fn mark_row(&self, agent: AgentId, mark: Mark) -> Result<MarkRow, LedgerError> {
+        Ok(match mark {
+            Mark::None => MarkRow::None,
+            Mark::If {
+                message,
+                key,
+                value,
+            } => MarkRow::If {
+                id: message_key(message),
+                value: match self.digests(agent, &key)? {
+                    Some((own, stored)) if value == Some(own) => Some(stored),
+                    Some(_) | None => value,
+                },
+                key,
+            },
+            Mark::Done(id) => MarkRow::Done(message_key(id)),
+            Mark::Retry { message, attempts } => MarkRow::Retry {
+                id: message_key(message),
+                attempts,
+            },
+            Mark::Dead(letter) => MarkRow::Dead(self.sealed_letter(letter)?),
+        })
+    }
+
+    pub(super) fn settlement_row(
+        &self,
+        settlement: Settlement,
+    ) -> Result<(usize, SettlementRow), LedgerError> {
+        let Settlement {
+            agent,
+            entity,
+            mark,
+            mut writes,
+            outgoing,
+            replies,
+            refused,
+        } = settlement;
+        check_keys(&writes)?;
+        let owner = entity.as_ref().map_or(agent, |(entity, _)| entity.agent);
+        self.seal_writes(owner, &mut writes)?;
+        let outgoing = (outgoing.iter()).map(|(to, envelope)| self.sealed_message(*to, envelope));
+        let replies = replies.iter().map(|(request, reply)| {
+            let reply = self.sealing.seal_message(reply)?;
             Ok(StoredReply {
                 request: message_key(*request),
                 conversation: reply.conversation,
-                envelope: encode_sized(&**reply, ENVELOPE_BYTES + reply.content.len())?,
+                envelope: encode_sized(&*reply, ENVELOPE_BYTES + reply.content.len())?,
             })
-        })
-        .collect();
-    let refused =
-        (refused.iter()).map(|letter| letter_row(message_key(letter.envelope.id), letter));
-    let row = SettlementRow {
-        agent: agent_key(agent),
-        entity,
-        mark,
-        writes,
-        outgoing: outgoing?,
-        replies: replies?,
-        refused: refused.collect::<Result<_, _>>()?,
-    };
-    Ok((settlement_bytes(&row), row))
+        });
+        let refused = (refused.into_iter()).map(|letter| self.sealed_letter(letter));
+        let row = SettlementRow {
+            agent: agent_key(agent),
+            entity,
+            mark: self.mark_row(agent, mark)?,
+            writes,
+            outgoing: outgoing.collect::<Result<_, _>>()?,
+            replies: replies.collect::<Result<_, LedgerError>>()?,
+            refused: refused.collect::<Result<_, _>>()?,
+        };
+        Ok((settlement_bytes(&row), row))
+    }
 }
 
 fn check_keys(writes: &Writes) -> Result<(), LedgerError> {

@@ -159,7 +159,7 @@ impl StoredLedger {
         sink: PartSink<'_, E>,
     ) -> Result<(), E> {
         let mut after = 0;
-        while let Some(next) = self.pending(mailbox, after, 1)?.pop() {
+        while let Some(next) = self.stored_pending(mailbox, after)? {
             let bytes = next.envelope.content.len();
             ids.push(next.envelope.id);
             messages.add(agent, (next.envelope, next.attempts), bytes, sink)?;
@@ -168,6 +168,16 @@ impl StoredLedger {
         Ok(())
     }
 
+    /// The next waiting message, as it is stored.
+    pub(super) fn stored_pending(
+        &self,
+        mailbox: AgentId,
+        after: u64,
+    ) -> Result<Option<caxton_actors::ports::Pending>, LedgerError> {
+        Ok(self.read(|reader| reader.pending(mailbox, after, 1))?.pop())
+    }
+
+    /// Passes the keys of an agent to `take`, with their values as they are stored.
     pub(super) fn each_key<E: From<LedgerError>>(
         &self,
         agent: AgentId,
@@ -178,8 +188,8 @@ impl StoredLedger {
             let page = self.kv_keys(agent, "", after.as_deref(), KEYS_PAGE)?;
             after = page.get(KEYS_PAGE - 1).cloned();
             for key in page {
-                let value = self.kv_get(agent, &key)?.unwrap_or_default();
-                take(key, value)?;
+                let value = self.read(|reader| reader.kv_get(agent, &key))?;
+                take(key, value.unwrap_or_default())?;
             }
             if after.is_none() {
                 return Ok(());
@@ -203,7 +213,7 @@ impl StoredLedger {
                 .first()
                 .and_then(|(place, _)| place.at_ms.checked_add(1));
             for (_, id) in next {
-                if let Some(letter) = self.dead_letter(id)?
+                if let Some(letter) = self.read(|reader| reader.dead_letter(id))?
                     && let Some(agent) = wanted(&letter.envelope)
                 {
                     let bytes = letter.envelope.content.len();
@@ -250,7 +260,7 @@ impl StoredLedger {
         Ok(match self.read(|reader| reader.message(id))? {
             Some(MessageRow::Pending { agent, .. }) => !is_outbox_key(&agent),
             Some(_) => true,
-            None => self.keyed_request(id)?.is_some(),
+            None => self.read(|reader| reader.keyed_request(id))?.is_some(),
         })
     }
 

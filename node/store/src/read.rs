@@ -373,7 +373,7 @@ impl Reader<'_> {
             entries.push(KvEntry {
                 key: format!("{prefix}{tail}"),
                 // Nothing is copied, but a page contains its keys with their values: redb reads whole pages.
-                bytes: raw("kv", value.value())?.len(),
+                bytes: self.0.sealing.content_bytes(raw("kv", value.value())?),
             });
         }
         Ok(entries)

@@ -1,6 +1,7 @@
 //! The classes of agents and messages.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
+use caxton_cluster_tests::operator::until;
 
 use super::{Site, contains};
 
@@ -126,5 +127,40 @@ async fn restricted_content_is_absent_from_traces_and_each_message_is_audited() 
         6,
         "{events}"
     );
+    // The request and its reply.
+    site.ask("vault", "ask safe say up").await?;
+    until("both reads", async || {
+        let events = site.sh("caxton audit list --tail 1000 -o ndjson")?;
+        let readers = events.lines().filter(|line| line.contains("message.read"));
+        let readers = readers.map(|line| line.contains(r#""actor":"default/safe""#));
+        Ok((Vec::from_iter(readers) == [true, false]).then_some(()))
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn approval_rules_see_the_class_and_listening_clients_get_nothing_above_internal()
+-> Result<()> {
+    let site = site().await?;
+    site.deploy("job", "--journal")?;
+    site.sh(
+        r#"caxton agent classify job confidential
+           echo '@id("held") @approval forbid (principal, action == Action::"fetch", resource)
+                 when { context has classification && context.classification == "confidential" };' >held.cedar
+           caxton policy apply held.cedar"#,
+    )?;
+    let run = site.begin_waiting("job", "fetch GET URL/small").await?;
+    assert_eq!(site.shown(&run)?.approvals.len(), 1);
+
+    let request = caxton_cli::client::Request::get("/api/v1/tenants/default/topics/open/stream");
+    let mut stream = site.operator.client.succeed(request.endless()).await?;
+    site.sh("caxton message publish open --content salary --classification confidential")?;
+    site.ask("vault", "publish open salary").await?;
+    site.ask("desk", "publish open weather").await?;
+    let mut heard = String::new();
+    while !heard.contains("weather") {
+        heard += &String::from_utf8_lossy(&stream.chunk().await?.context("the stream has ended")?);
+    }
+    ensure!(!heard.contains("salary"), "{heard}");
     Ok(())
 }

@@ -365,3 +365,13 @@ async fn key_of_the_node_is_no_secret_of_the_directory_that_contains_it() -> Res
         "it is a key of the node",
     )
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn doctor_reports_the_user_of_a_deleted_secret() -> Result<()> {
+    let site = with_key(home()?, FIRST).await?;
+    site.sh("caxton model add default --provider openai --url URL --secret key; caxton secret delete key --yes")?;
+    contains(
+        &site.sh("caxton doctor || true")?,
+        "name a deleted secret: 1",
+    )
+}

@@ -21,6 +21,7 @@ mod secrets;
 pub(super) mod server;
 mod streams;
 mod tasks;
+mod tenant_keys;
 mod tools;
 mod workers;
 

@@ -60,7 +60,7 @@ impl Class {
 }
 
 impl Access {
-    fn tables(&mut self) -> [(&'static str, &mut dyn JsonTable); 14] {
+    fn tables(&mut self) -> [(&'static str, &mut dyn JsonTable); 15] {
         // INVARIANT: revocations come first, so that a restore that stops halfway has added nothing that they revoke.
         [
             ("tokens", &mut self.tokens),
@@ -68,6 +68,7 @@ impl Access {
             ("deployments", &mut self.deployments),
             ("policies", &mut self.policies),
             ("tenants", &mut self.tenants),
+            ("tenant-keys", &mut self.tenant_keys),
             ("classes", &mut self.classes),
             ("operators", &mut self.operators),
             ("keys", &mut self.keys),

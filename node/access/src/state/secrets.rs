@@ -214,6 +214,18 @@ impl Access {
             .ok_or_else(|| unknown("grant", format!("{name} to {agent}")))
     }
 
+    /// The number of models, tools, databases and webhooks whose secret does not exist.
+    pub fn users_without_secret(&self) -> usize {
+        let models = (self.models.iter()).map(|(name, row)| (name, row.secret.as_ref()));
+        let tools = (self.tools.iter()).map(|(name, row)| (name, row.secret.as_ref()));
+        let databases = (self.databases.iter()).map(|(name, row)| (name, row.secret.as_ref()));
+        let hooks = (self.hooks.iter()).map(|(name, row)| (name, Some(&row.secret)));
+        let all = models.chain(tools).chain(databases).chain(hooks);
+        all.filter_map(|(user, secret)| Some(Address::new(user.tenant.clone(), secret?.clone())))
+            .filter(|secret| !self.secrets.contains_key(secret))
+            .count()
+    }
+
     /// The models, tools, databases and webhooks that use a secret, each as `KIND NAME`.
     pub fn users_of(&self, secret: &Address) -> Vec<String> {
         let models = of_tenant(&self.models, &secret.tenant)

@@ -140,6 +140,9 @@ impl Access {
             return;
         }
         self.delete_rows_of(name);
+        // Only now: they protect what was not erased yet.
+        delete(&mut self.classes, name);
+        self.destroy_keys_of(name);
         self.tenants.remove(name);
         self.delete_teams_of(name);
         // SECURITY: these roles would apply to a later tenant of the same name.
@@ -156,18 +159,12 @@ impl Access {
     }
 
     fn delete_rows_of(&mut self, tenant: &TenantId) {
-        fn delete<R: Clone + PartialEq>(rows: &mut Table<Address, R>, tenant: &TenantId) {
-            for name in Vec::from_iter(of_tenant(rows, tenant).map(|(name, _)| name.clone())) {
-                rows.remove(&name);
-            }
-        }
         delete(&mut self.secrets, tenant);
         delete(&mut self.models, tenant);
         delete(&mut self.tools, tenant);
         delete(&mut self.hooks, tenant);
         delete(&mut self.databases, tenant);
         delete(&mut self.groups, tenant);
-        delete(&mut self.classes, tenant);
     }
 
     /// The bytes that the secrets, models, tools, databases and webhooks of a tenant may have.
@@ -190,6 +187,12 @@ impl Access {
     pub fn tenant_owner(&self, tenant: &TenantId) -> Option<Name> {
         let creator = &self.tenants.get(tenant)?.made.by;
         creator.strip_prefix("operator:")?.parse().ok()
+    }
+}
+
+fn delete<R: Clone + PartialEq>(rows: &mut Table<Address, R>, tenant: &TenantId) {
+    for name in Vec::from_iter(of_tenant(rows, tenant).map(|(name, _)| name.clone())) {
+        rows.remove(&name);
     }
 }
 

@@ -22,6 +22,12 @@ pub struct SecretCounts {
     pub of_previous_key: usize,
     /// With a value that is older than `secrets.rotate_after`.
     pub due: usize,
+    /// Models, tools, databases and webhooks whose secret was deleted.
+    pub without_secret: usize,
+    /// The keys of tenants with restricted agents. `of_previous_key` includes them.
+    pub tenant_keys: usize,
+    /// Those that the node cannot open.
+    pub locked_tenant_keys: usize,
 }
 
 pub(super) fn check(counts: SecretCounts) -> Check {
@@ -35,6 +41,17 @@ pub(super) fn check(counts: SecretCounts) -> Check {
             name,
             text,
             "give it their key as `secrets.key_file` or `previous_key_file`; `caxton secret show` prints its id",
+        );
+    }
+    if counts.locked_tenant_keys > 0 {
+        let text = format!(
+            "the node cannot open the key of {}, and neither runs their restricted agents nor stores messages for them",
+            counted(counts.locked_tenant_keys, "tenant")
+        );
+        return Check::warn(
+            name,
+            text,
+            "give it the cluster's key as `secrets.key_file` or `previous_key_file`, or repair its provider",
         );
     }
     if counts.without_directory > 0 {
@@ -73,6 +90,17 @@ pub(super) fn check(counts: SecretCounts) -> Check {
             "`caxton secret list` on this node shows them as `stale` or `missing`, and `caxton secret show` has the reason",
         );
     }
+    if counts.without_secret > 0 {
+        let text = format!(
+            "models, tools, databases or webhooks that name a deleted secret: {}",
+            counts.without_secret
+        );
+        return Check::warn(
+            name,
+            text,
+            "their lists name their secrets: set these again with `caxton secret set`, or delete their users",
+        );
+    }
     if counts.of_previous_key > 0 {
         let text = format!(
             "the previous key is still needed for {}",
@@ -99,7 +127,7 @@ pub(super) fn check(counts: SecretCounts) -> Check {
         name,
         format!(
             "the node has the keys and settings for {}",
-            secrets(counts.all)
+            secrets(counts.all + counts.tenant_keys)
         ),
     )
 }

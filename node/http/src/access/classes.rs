@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use axum::http::StatusCode;
-use caxton_api::types::Classify;
+use caxton_access::state::ChangeError;
+use caxton_api::{codes, types::Classify};
 use caxton_capabilities::{
     Address, AgentClass, Classification, ExternalKind, PolicyAction, PrincipalId, Reason, Refusal,
     ResourceId,
@@ -35,8 +36,36 @@ pub(crate) async fn classify_agent(call: &Call) -> Answer<Plan<'_>> {
         format!("; it was {}", described(before))
     });
     let effect = format!("classifies {agent} as {}{was}", described(class));
+    let mut key = None;
+    if holds == Classification::Restricted
+        && call.context.access().tenant_key(&agent.tenant).is_none()
+    {
+        let node = call.node()?;
+        let new = node.external.new_tenant_key(&agent.tenant, call.is_dry_run);
+        key = new.await.map_err(|error| {
+            let text = format!(
+                "restricted content is encrypted with a key of its tenant, which node `{}` cannot seal: {error}",
+                node.about.name
+            );
+            Failure::new(codes::CONFLICT, text).remedy("give all nodes the same `secrets.key_file`")
+        })?;
+    }
     let edit = Edit::new(effect, move |access| {
         access.refuse_deleting(&agent.tenant)?;
+        if access.tenant_key(&agent.tenant).is_none() {
+            match key {
+                Some((name, row)) => access.tenant_keys.insert(name, row),
+                // The tenant was deleted and created again meanwhile.
+                None if holds == Classification::Restricted && !call.is_dry_run => {
+                    let name = agent.tenant.to_string();
+                    return Err(ChangeError::Changed {
+                        kind: "tenant",
+                        name,
+                    });
+                }
+                None => {}
+            }
+        }
         access.classes.insert(agent.clone(), class);
         Ok(())
     });

@@ -49,7 +49,7 @@ impl Cipher {
         Ok(Self(Box::new(LessSafeKey::new(key))))
     }
 
-    fn encrypt_with(
+    pub(super) fn encrypt_with(
         &self,
         nonce: [u8; 12],
         context: &[u8],
@@ -76,9 +76,18 @@ impl Cipher {
         sealed: &[u8],
     ) -> Result<Zeroizing<Vec<u8>>, SealError> {
         let (nonce, sealed) = sealed.split_first_chunk().ok_or(SealError::Damaged)?;
+        self.decrypt_with(*nonce, context, sealed)
+    }
+
+    pub(super) fn decrypt_with(
+        &self,
+        nonce: [u8; 12],
+        context: &[u8],
+        sealed: &[u8],
+    ) -> Result<Zeroizing<Vec<u8>>, SealError> {
         let mut bytes = Zeroizing::new(sealed.to_vec());
         let opened = self.0.open_in_place(
-            Nonce::assume_unique_for_key(*nonce),
+            Nonce::assume_unique_for_key(nonce),
             Aad::from(context),
             &mut bytes,
         );
@@ -251,6 +260,12 @@ impl SecretKeys {
     /// Whether this node can open what the key with this id has sealed.
     pub fn has(&self, id: &str) -> bool {
         self.find(id).is_ok()
+    }
+
+    /// Whether the key with this id is in memory, so that using it does not block.
+    pub fn is_local(&self, id: &str) -> bool {
+        self.find(id)
+            .is_ok_and(|key| matches!(key.place, Place::Memory(_)))
     }
 
     /// The key that seals, which another development node may have created since the start.

@@ -142,6 +142,12 @@ impl Archive {
         }
     }
 
+    /// The step that must precede the content of these agents or entities, if any of them has a class or its tenant a key.
+    pub fn classes_step<'a>(&self, wanted: impl Iterator<Item = &'a Address>) -> Option<Vec<u8>> {
+        let export = Access::decode(&self.access).ok()?.classes_of(wanted);
+        (export != Access::default()).then(|| encode(&Step::Classes, &export.encode()))
+    }
+
     /// The step that asks which of the `wanted` agents exist, and refuses a placement of the others that no node meets.
     pub fn question(&self, wanted: &BTreeSet<Address>, anywhere: bool) -> Vec<u8> {
         let (mut agents, mut shards) = (BTreeMap::new(), Vec::new());

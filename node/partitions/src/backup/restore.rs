@@ -58,6 +58,8 @@ pub(super) enum Step {
     Devices([u8; 8], DeviceRows),
     /// A whole entity for an agent that exists. It needs no other step.
     Entity(Box<EntityImport>),
+    /// Followed by an access state with the classes of the agents to restore, and the keys of their tenants.
+    Classes,
 }
 
 /// The result of a step.
@@ -67,6 +69,8 @@ pub enum Restored {
     Answer(Vec<u8>),
     /// The caller must add these rows of another cluster to this one's.
     Access(Box<Access>),
+    /// The same for classes and keys of tenants, also of this cluster: it may have deleted the tenant since.
+    Classes(Box<Access>),
     /// The same for the keys of its remote agents.
     Devices(DeviceRows),
     /// This many agents run.
@@ -84,6 +88,11 @@ fn unplaced(agent: &Address, error: PartitionError) -> PartitionError {
     }
 }
 
+fn export(bytes: &[u8]) -> Result<Box<Access>, PartitionError> {
+    let invalid = |error| PartitionError::Invalid(format!("invalid access state: {error}"));
+    Access::decode(bytes).map(Box::new).map_err(invalid)
+}
+
 impl Partitions {
     /// Performs a step of a restore.
     pub async fn restore(self: &Arc<Self>, step: &[u8]) -> Result<Restored, PartitionError> {
@@ -95,12 +104,8 @@ impl Partitions {
             {
                 Ok(Restored::Answer(Vec::new()))
             }
-            Step::Access(_) => {
-                let export = Access::decode(rest).map_err(|error| {
-                    PartitionError::Invalid(format!("invalid access state: {error}"))
-                })?;
-                Ok(Restored::Access(Box::new(export)))
-            }
+            Step::Access(_) => export(rest).map(Restored::Access),
+            Step::Classes => export(rest).map(Restored::Classes),
             Step::Devices(_, rows) => Ok(Restored::Devices(rows)),
             Step::Import(imports) => {
                 let mut by_agent: BTreeMap<AgentId, Vec<Import>> = BTreeMap::new();

@@ -39,6 +39,7 @@ pub struct ServiceParts {
     pub disk: Arc<dyn Disk>,
     pub clock: Arc<dyn Clock>,
     pub options: Options,
+    pub sealing: caxton_store::Sealing,
 }
 
 impl fmt::Debug for ServiceParts {

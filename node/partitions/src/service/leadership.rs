@@ -120,6 +120,7 @@ impl LocalCopy {
         let options = (service.parts.options).for_one_of(service.layout().copies_on(service.own()));
         let clock = Arc::clone(&service.parts.clock);
         let (ledger, writer) = self.rows.lead(Arc::new(commits), &options, clock);
+        let ledger = ledger.with_sealing(service.parts.sealing.clone());
         let agents = Arc::clone(host).agents(self.partition, ledger.clone());
         let serving = async {
             if let Err(error) = agents.load().await {

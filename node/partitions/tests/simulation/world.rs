@@ -198,6 +198,7 @@ impl World {
             disk,
             clock: view,
             options: Options::default(),
+            sealing: caxton_store::Sealing::default(),
         };
         let (service, host) = (
             CopyService::new(parts),

@@ -8,7 +8,7 @@ use std::{
 
 use caxton_access::state::{SecretRow, of_tenant};
 use caxton_actors::ports::{AgentRecord, Desired, Version};
-use caxton_capabilities::{Action, Address, Grant, Name, Pattern};
+use caxton_capabilities::{Action, Address, Classification, Grant, Name, Pattern};
 use caxton_cluster::checks::SecretCounts;
 
 use super::{service::External, values::ValueError};
@@ -39,15 +39,23 @@ impl External {
         None
     }
 
-    /// Why this node cannot run a version: it cannot use a secret that was granted to the agent, that one of its models or tools
-    /// has, or on which its last reaction has failed.
+    /// Why this node cannot run a version: it cannot use the key of a restricted agent's tenant, or a secret that was granted to
+    /// the agent, that one of its models or tools has, or on which its last reaction has failed.
     pub(crate) fn lacks_secret(
         &self,
         agent: &Address,
         version: &Version,
         has_placeholders: bool,
     ) -> Option<String> {
-        let access = Arc::clone(&self.access.in_force().access);
+        let in_force = self.access.in_force();
+        let access = &in_force.access;
+        if in_force.trust().snapshot().holds(agent) == Classification::Restricted {
+            let mut keys = of_tenant(&access.tenant_keys, &agent.tenant);
+            if let Some(error) = keys.find_map(|(name, row)| self.tenant_keys.key(name, row).err())
+            {
+                return Some(error.to_string());
+            }
+        }
         let mut secrets = of_tenant(&access.secrets, &agent.tenant);
         let grants = || {
             version
@@ -79,10 +87,12 @@ impl External {
         })
     }
 
-    /// Whether this node lacks the key or the directory of any secret.
+    /// Whether this node lacks the key or the directory of any secret, or the key of any tenant.
     pub fn has_locked_secrets(&self) -> bool {
         let access = Arc::clone(&self.access.in_force().access);
         access.secrets.values().any(|row| self.is_locked(row))
+            || (access.tenant_keys.iter())
+                .any(|(name, row)| self.tenant_keys.key(name, row).is_err())
     }
 
     /// Whether an agent may need a secret that this node cannot use. Its program is not inspected.
@@ -123,6 +133,7 @@ impl External {
         let access = Arc::clone(&self.access.in_force().access);
         let mut counts = SecretCounts {
             all: access.secrets.len(),
+            without_secret: access.users_without_secret(),
             ..SecretCounts::default()
         };
         // Once for each key-encryption key: a development node looks on disk for one that it lacks.
@@ -147,7 +158,16 @@ impl External {
                 (None, false) => counts.without_directory += 1,
             }
         }
-        (counts.all > 0).then_some(counts)
+        for (name, row) in access.tenant_keys.iter() {
+            let Some(sealed) = &row.sealed else { continue };
+            counts.tenant_keys += 1;
+            if self.tenant_keys.key(name, row).is_err() {
+                counts.locked_tenant_keys += 1;
+            } else if Some(&*sealed.kek) != self.values.keys.current_id() {
+                counts.of_previous_key += 1;
+            }
+        }
+        (counts != SecretCounts::default()).then_some(counts)
     }
 }
 

@@ -15,6 +15,7 @@
 //!   record       its hop in the trace, and its metrics
 //! service      what all calls of a node share
 //!   values       values of secrets: unsealed or read from files, and cached
+//!   tenant_keys  the keys with which ledgers seal restricted content
 //!   availability which secrets the node can use, and so which agents it can run
 //!   sessions     sessions with servers of tools
 //!   budgets      tokens, calls and bytes of today
@@ -41,6 +42,7 @@ mod secrets;
 mod service;
 mod sessions;
 mod stored;
+mod tenant_keys;
 mod tools;
 mod upkeep;
 mod values;

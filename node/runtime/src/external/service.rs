@@ -29,7 +29,8 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
-    aws_secrets::AwsSecrets, databases::Pools, record::Measures, sessions::Sessions, values::Values,
+    aws_secrets::AwsSecrets, databases::Pools, record::Measures, sessions::Sessions,
+    tenant_keys::OpenKeys, values::Values,
 };
 
 /// Open files that the process asks for at most: programs that it starts may walk through all numbers.
@@ -201,6 +202,7 @@ pub struct External {
     pub(super) control: Arc<ControlState>,
     pub(super) environment: Arc<Environment>,
     pub(super) values: Values,
+    pub(super) tenant_keys: Arc<OpenKeys>,
     /// For each agent, the secret that this node could not open during its last reaction.
     pub(super) failed_secrets: Mutex<HashMap<Address, Address>>,
     /// Alive while a reaction of the partition has made an external call.
@@ -240,7 +242,13 @@ impl External {
         environment: Arc<Environment>,
         (tasks, stop): (TaskTracker, CancellationToken),
     ) -> Arc<Self> {
+        let keys = Arc::new(parts.keys);
         Arc::new(Self {
+            tenant_keys: Arc::new(OpenKeys::new(
+                config.node.name.clone(),
+                access.changes(),
+                Arc::clone(&keys),
+            )),
             node: config.node.name.clone(),
             api_url: config
                 .api
@@ -253,7 +261,7 @@ impl External {
                 Arc::clone(&environment),
             ),
             values: Values::new(
-                parts.keys,
+                keys,
                 config.secrets.directory.clone(),
                 parts
                     .secrets_manager

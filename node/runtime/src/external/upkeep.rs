@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::service::External;
 
-/// The longest time between two rounds, while the cluster has secrets, tools or databases.
+/// The longest time between two rounds, while the cluster has secrets, tools, databases or keys of tenants.
 const ROUND_MAX: Duration = Duration::from_secs(15);
 /// The pause before a provider that was down at the start is asked again.
 const IDENTIFY_AGAIN: Duration = Duration::from_secs(5);
@@ -26,6 +26,7 @@ impl External {
             self.usage.run(),
             self.keep_up(),
             self.identify_keys(),
+            self.follow_tenant_keys(),
             self.follow_aws()
         );
     }
@@ -62,11 +63,16 @@ impl External {
             if matches!(*self.control.role().borrow(), Role::Leader { .. })
                 && searched.is_none_or(|searched| searched.elapsed() >= round)
             {
+                if let Err(error) = self.reseal_tenant_keys(&access).await {
+                    tracing::warn!(%error, "cannot seal the key of a tenant with the new key");
+                }
                 let is_done = self.reseal(&access).await;
                 searched = is_done.then(Instant::now);
             }
-            let is_unused =
-                access.secrets.is_empty() && access.tools.is_empty() && access.databases.is_empty();
+            let is_unused = access.secrets.is_empty()
+                && access.tools.is_empty()
+                && access.databases.is_empty()
+                && access.tenant_keys.is_empty();
             let pause = if is_unused { Duration::MAX } else { round };
             if let Ok(Err(_ended)) = timeout(pause, changes.changed()).await {
                 return;

@@ -91,13 +91,13 @@ pub(super) struct Values {
 
 impl Values {
     pub(super) fn new(
-        keys: SecretKeys,
+        keys: Arc<SecretKeys>,
         directory: Option<PathBuf>,
         aws: Option<AwsSecrets>,
         protected: Vec<PathBuf>,
     ) -> Self {
         Self {
-            keys: Arc::new(keys),
+            keys,
             directory,
             aws,
             protected: protected.into(),

@@ -60,7 +60,7 @@ impl StoredLedger {
         })?;
         let (mut messages, mut after, mut bytes) = (Vec::new(), 0, 0);
         while bytes <= SavedEntity::BYTES_MAX
-            && let Some(next) = self.pending(key, after, 1)?.pop()
+            && let Some(next) = self.stored_pending(key, after)?
         {
             bytes += ROW_BYTES + next.envelope.content.len();
             after = next.sequence;
