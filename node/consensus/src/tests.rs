@@ -371,15 +371,25 @@ async fn member_that_lost_a_part_of_its_disk_is_refused() {
     );
 }
 
+/// The log deletes a segment once a later one says that it is not needed. So all files of one listing are opened before the first is
+/// read: otherwise the copy could lack both the segment and that record.
 fn copy(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).unwrap();
-    for file in std::fs::read_dir(from).unwrap() {
-        let file = file.unwrap();
-        // The log deletes segments that are no longer needed, also while they are copied.
-        match std::fs::copy(file.path(), to.join(file.file_name())) {
+    let open = |file: std::io::Result<std::fs::DirEntry>| {
+        let file = file?;
+        std::io::Result::Ok((file.file_name(), std::fs::File::open(file.path())?))
+    };
+    let files: Vec<_> = loop {
+        match std::fs::read_dir(from).unwrap().map(open).collect() {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
-            copied => drop(copied.unwrap()),
+            opened => break opened.unwrap(),
         }
+    };
+    for (name, mut file) in files {
+        let mut copy = std::fs::File::create(to.join(name)).unwrap();
+        copy.set_permissions(file.metadata().unwrap().permissions())
+            .unwrap();
+        std::io::copy(&mut file, &mut copy).unwrap();
     }
 }
 
