@@ -110,6 +110,10 @@ pub enum ChangeError {
         "tenant `{0}` is being deleted: its name is free when `caxton tenant list` no longer shows it"
     )]
     Deleting(TenantId),
+    #[error(
+        "tenant `{0}` does not exist, or only through its agents: `caxton tenant create {0}` creates it"
+    )]
+    NotCreated(TenantId),
     #[error("limit of {max} {what} reached")]
     Full { what: &'static str, max: usize },
     #[error(

@@ -319,7 +319,12 @@ impl From<ChangeAccessError> for Failure {
     fn from(error: ChangeAccessError) -> Self {
         let text = error.to_string();
         match error {
-            ChangeAccessError::Change(ChangeError::Unknown { .. }) => Self::not_found(text),
+            ChangeAccessError::Change(ChangeError::Unknown {
+                kind: "operator", ..
+            }) => Self::not_found(text).command("caxton operator list"),
+            ChangeAccessError::Change(ChangeError::Unknown { .. } | ChangeError::NotCreated(_)) => {
+                Self::not_found(text)
+            }
             ChangeAccessError::Change(
                 ChangeError::Exists { .. } | ChangeError::Changed { .. } | ChangeError::Deleting(_),
             )

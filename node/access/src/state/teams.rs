@@ -87,7 +87,12 @@ impl Access {
                 .values()
                 .any(|row| row.groups.contains(group))
         {
-            return Err(unknown("group of operators", group));
+            let kind = if group.contains('@') {
+                "group of operators"
+            } else {
+                "group of operators (a team is NAME@TENANT)"
+            };
+            return Err(unknown(kind, group));
         }
         let held = (
             group.to_owned(),
@@ -116,11 +121,7 @@ impl Access {
 
     fn active_tenant(&self, tenant: &TenantId) -> Result<(), ChangeError> {
         self.refuse_deleting(tenant)?;
-        let missing = || {
-            ChangeError::Invalid(format!(
-                "tenant `{tenant}` was not created by an operator: caxton tenant create {tenant}"
-            ))
-        };
+        let missing = || ChangeError::NotCreated(tenant.clone());
         self.tenants
             .contains_key(tenant)
             .then_some(())
