@@ -107,13 +107,15 @@ impl AgentState {
                 Ok(())
             }
             AfterFault::Answer { job, performative } => {
+                let agent = &self.arguments.port.address;
+                let reason = gateway.disclosed_reason(agent, &envelope.sender, &fault);
                 let answer = gateway
                     .final_answer(
                         &self.arguments.port.home,
                         &envelope,
                         performative,
                         fault.kind,
-                        &fault.reason,
+                        &reason,
                     )
                     .map(|answer| answer.with_budget(job.spent.clone()));
                 let is_removed = |sender| !gateway.exists(sender);
@@ -252,7 +254,10 @@ impl AgentState {
         fault: &ProgramFailure,
         answer: Option<&FinalAnswer>,
     ) -> Result<(), ActorProcessingErr> {
-        let letter = self.dead_letter(job, fault.kind, &fault.reason);
+        let AgentArguments { gateway, port, .. } = &self.arguments;
+        let reason =
+            gateway.disclosed_reason(&port.address, &caxton_capabilities::Principal::Node, fault);
+        let letter = self.dead_letter(job, fault.kind, &reason);
         if job.sequence.is_none() {
             let dead_lettered = self
                 .arguments
@@ -265,7 +270,6 @@ impl AgentState {
             }
         }
         self.end(job, Mark::Dead(letter), answer).await?;
-        let reason = fault.reason.clone();
         self.arguments
             .gateway
             .record(&job.envelope, Step::DeadLettered { reason });

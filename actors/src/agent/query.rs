@@ -125,7 +125,7 @@ pub(super) async fn answer(
             };
             let reason = fault.own.map_or_else(
                 || gateway.reason_for_sender(port, &job.envelope.sender, &fault),
-                |_| fault.reason.clone(),
+                |_| gateway.disclosed_reason(&port.address, &job.envelope.sender, &fault),
             );
             gateway.record(
                 &job.envelope,

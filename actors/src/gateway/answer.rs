@@ -139,7 +139,7 @@ impl Gateway {
     }
 
     /// The reason of a program's fault, for the sender of the message. It can name the program's functions: only agents of
-    /// its tenant that it may send to, and operators who may read its log, receive it. Others receive the kind of the fault.
+    /// its tenant and operators who may read its log receive it. Others receive the kind of the fault.
     pub(crate) fn reason_for_sender(
         &self,
         port: &AgentPort,
@@ -147,7 +147,7 @@ impl Gateway {
         fault: &ProgramFailure,
     ) -> String {
         if self.may_read_faults(port, sender) {
-            fault.reason.clone()
+            self.disclosed_reason(&port.address, sender, fault)
         } else {
             format!("the agent failed: {}", fault.kind)
         }
@@ -156,10 +156,7 @@ impl Gateway {
     fn may_read_faults(&self, port: &AgentPort, sender: &Principal) -> bool {
         let trust = self.0.parts.trust.now();
         match sender {
-            Principal::Agent(address) => {
-                address.tenant == port.address.tenant
-                    && trust.snapshot().may_flow(&port.address, address)
-            }
+            Principal::Agent(address) => address.tenant == port.address.tenant,
             Principal::Operator(_) => {
                 let (class, now) = (trust.snapshot().class(&port.address), self.now());
                 let owner = match &port.owner {

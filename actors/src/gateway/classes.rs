@@ -3,7 +3,10 @@
 use caxton_capabilities::{Address, Classification, Principal};
 
 use super::{core::NoRoute, handle::Gateway};
-use crate::envelope::{Envelope, Step};
+use crate::{
+    envelope::{Envelope, Step},
+    ports::ProgramFailure,
+};
 
 impl Gateway {
     /// Refuses a call whose reply would be refused, so that it has no effect and its caller does not wait.
@@ -24,6 +27,23 @@ impl Gateway {
             }
             _ => Ok(()),
         }
+    }
+
+    /// The reason of an agent's fault, as `reader` may have it. The program chooses that text, and the node's answers and dead letters
+    /// have neither a class nor a tenant's key.
+    pub(crate) fn disclosed_reason(
+        &self,
+        agent: &Address,
+        reader: &Principal,
+        fault: &ProgramFailure,
+    ) -> String {
+        let trust = self.0.parts.trust.now();
+        let access = trust.snapshot();
+        let is_lower = (reader.as_agent()).is_some_and(|reader| !access.may_flow(agent, reader));
+        if is_lower || access.holds(agent) == Classification::Restricted {
+            return "classified: the agent's log has the reason".to_owned();
+        }
+        fault.reason.clone()
     }
 
     /// Whether the clients that listen to a topic get the publications of an agent. They have no class, and so count as internal.

@@ -297,6 +297,12 @@ pub(super) async fn restore(app: &App, args: Restore) -> Result<Exit, CliError> 
         archive.omit_external();
     }
     let mut selection = Selection::new(app, &archive, file, &args).await?;
+    if let Some(key) = archive.key_of_restricted(selection.agents.iter().chain(&selection.entities))
+    {
+        app.terminal.hint(&format!(
+            "  restricted agents run only on nodes with the key {key} as `secrets.key_file` or `previous_key_file`; `caxton doctor` checks that"
+        ));
+    }
     if app.global.is_dry_run {
         drop(progress);
         app.terminal.dry_run(&selection.plan())?;

@@ -164,7 +164,11 @@ async fn restore_brings_the_class_and_the_key_of_a_deleted_tenant() -> Result<()
         Ok((!site.sh("caxton tenant list -o name")?.contains("shop")).then_some(()))
     })
     .await?;
-    site.sh(&format!("caxton restore {BACKUP} --agent shop/till"))?;
+    let restored = site.sh(&format!("caxton restore {BACKUP} --agent shop/till 2>&1"))?;
+    contains(
+        &restored,
+        "restricted agents run only on nodes with the key",
+    )?;
     assert_eq!(
         site.sh("caxton agent show shop/till --jq .classification")?,
         "restricted"
@@ -183,5 +187,26 @@ async fn content_that_looks_like_a_ciphertext_is_not_opened() -> Result<()> {
         site.ask("desk", &format!("set a {forged}")).await?;
         assert_eq!(site.ask("desk", "get a").await?, forged);
     }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn error_of_a_restricted_program_is_only_in_its_log() -> Result<()> {
+    let site = site().await?;
+    site.deploy("vault", "--journal")?;
+    let request = durable("vault", "request", "fail bonus");
+    contains(
+        &super::runs::result(&site.operator, &request, "key").await?,
+        "log has the reason",
+    )?;
+    contains(&site.sh("caxton agent logs vault")?, "bonus")?;
+    site.node.stop()?;
+    let files = succeed(&site.home, "grep -rlF bonus .local/share/caxton || true")?;
+    ensure!(
+        files
+            .lines()
+            .all(|file| file.contains("/history/") && !file.contains("hops")),
+        "{files}"
+    );
     Ok(())
 }

@@ -148,6 +148,16 @@ impl Archive {
         (export != Access::default()).then(|| encode(&Step::Classes, &export.encode()))
     }
 
+    /// The id of the key-encryption key that the restricted content of these agents needs, if any.
+    pub fn key_of_restricted<'a>(
+        &self,
+        wanted: impl Iterator<Item = &'a Address>,
+    ) -> Option<String> {
+        let export = Access::decode(&self.access).ok()?.classes_of(wanted);
+        let (_, sealed) = export.sealed_tenant_keys().next()?;
+        Some(sealed.kek.clone())
+    }
+
     /// The step that asks which of the `wanted` agents exist, and refuses a placement of the others that no node meets.
     pub fn question(&self, wanted: &BTreeSet<Address>, anywhere: bool) -> Vec<u8> {
         let (mut agents, mut shards) = (BTreeMap::new(), Vec::new());
