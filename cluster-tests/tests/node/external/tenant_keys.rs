@@ -193,7 +193,7 @@ async fn content_that_looks_like_a_ciphertext_is_not_opened() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn error_of_a_restricted_program_is_only_in_its_log() -> Result<()> {
     let site = site().await?;
-    site.deploy("vault", "--journal")?;
+    site.deploy("vault", "--journal --grant")?;
     let request = durable("vault", "request", "fail bonus");
     contains(
         &super::runs::result(&site.operator, &request, "key").await?,
