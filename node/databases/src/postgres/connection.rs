@@ -196,9 +196,30 @@ impl Connection {
     /// The server has refused one and skipped the rest, or the results exceed `bytes_max`.
     pub async fn results(&mut self, bytes_max: usize) -> Result<Vec<Rows>, Error> {
         self.put(Some(b'S'), |_| {});
+        self.discard_unread().await?;
+        self.batch(bytes_max, 0).await
+    }
+
+    /// [`Self::results`] for so many `statements` of an open transaction, followed by the value of a function without arguments. The
+    /// server neither parses nor plans that call, and ends the batch after it.
+    pub(super) async fn results_with_call(
+        &mut self,
+        statements: usize,
+        function: u32,
+        bytes_max: usize,
+    ) -> Result<Vec<Rows>, Error> {
+        self.put(Some(b'F'), |output| {
+            output.put_u32(function);
+            output.put_bytes(0, 6);
+        });
+        self.discard_unread().await?;
+        self.batch(bytes_max, statements).await
+    }
+
+    async fn discard_unread(&mut self) -> Result<(), Error> {
         while self.unread > 0 {
             // SECURITY: a connection that could not be reset is not used.
-            self.batch(CONTROL_BYTES_MAX)
+            self.batch(CONTROL_BYTES_MAX, 0)
                 .await
                 .map_err(|error| match error {
                     Error::Refused(Refusal { message, .. }) => Error::Broken(message),
@@ -206,10 +227,11 @@ impl Connection {
                 })?;
             self.unread -= 1;
         }
-        self.batch(bytes_max).await
+        Ok(())
     }
 
-    async fn batch(&mut self, bytes_max: usize) -> Result<Vec<Rows>, Error> {
+    /// Reads one batch. If one of its first `before_call` statements is refused, the server skips the call, and waits for a `Sync`.
+    async fn batch(&mut self, bytes_max: usize, before_call: usize) -> Result<Vec<Rows>, Error> {
         let (mut all, mut current, mut refused, mut used) = (Vec::new(), Rows::default(), None, 0);
         loop {
             let (tag, body) = self.message(bytes_max).await?;
@@ -224,6 +246,11 @@ impl Connection {
                         ..Rows::default()
                     });
                 }
+                // The value of a call, as a row with one column.
+                b'V' => all.push(Rows {
+                    rows: vec![[&[0, 1], &*body].concat().into()],
+                    ..Rows::default()
+                }),
                 // Complete, empty, or stopped at its number of rows.
                 b'C' | b'I' | b's' => {
                     let words = take_text(&mut &*body).unwrap_or_default();
@@ -236,7 +263,11 @@ impl Connection {
                 }
                 b'E' => match refusal(&body) {
                     (refusal, true) => return Err(Error::Broken(refusal.message)),
-                    (refusal, false) => refused = Some(refusal),
+                    (refusal, false) => {
+                        if refused.replace(refusal).is_none() && all.len() < before_call {
+                            self.put(Some(b'S'), |_| {});
+                        }
+                    }
                 },
                 b'Z' => return refused.map_or(Ok(all), |refusal| Err(Error::Refused(refusal))),
                 b'G' | b'H' | b'W' => {

@@ -25,7 +25,8 @@ use crate::{
 const VERSION_MIN: u32 = 140_000;
 const OWN_BYTES_MAX: usize = 1 << 20;
 const FIND_TABLE: &str = "SELECT current_setting('server_version_num'), (SELECT relnamespace::regnamespace || '.caxton_calls' \
-    FROM pg_class WHERE oid = to_regclass('caxton_calls') AND has_table_privilege(oid, 'SELECT'))";
+    FROM pg_class WHERE oid = to_regclass('caxton_calls') AND has_table_privilege(oid, 'SELECT')), \
+    to_regproc('pg_catalog.pg_current_xact_id_if_assigned')::oid";
 const CREATE_TABLE: [&str; 2] = [
     "CREATE TABLE caxton_calls (key uuid PRIMARY KEY, result text NOT NULL, expires_at timestamptz NOT NULL)",
     "CREATE INDEX ON caxton_calls (expires_at)",
@@ -40,6 +41,8 @@ pub(crate) struct Session {
     /// The table of results with its schema, because a statement can change `search_path`. The error is the reason if it is missing.
     table: Result<String, String>,
     writes: u32,
+    /// The id of the function that returns null unless the transaction has written.
+    has_written: u32,
 }
 
 fn is_refused<T>(result: Result<T, Error>) -> Result<Result<T, Refusal>, Error> {
@@ -59,6 +62,7 @@ impl Session {
             connection,
             table: Err(String::new()),
             writes: 0,
+            has_written: 0,
         };
         session.find_table().await.map_err(Error::of_login)?;
         if session.table.is_err() && !settings.read_only {
@@ -98,6 +102,8 @@ impl Session {
                 .because("the server is older than PostgreSQL 14")
                 .into());
         }
+        let function = found.text(2).and_then(|id| id.parse().ok());
+        self.has_written = function.ok_or_else(Error::malformed)?;
         if let Some(table) = found.text(1) {
             self.table = Ok(table.to_owned());
         }
@@ -220,15 +226,17 @@ impl Session {
             let parameters: Vec<_> = statement.parameters.iter().map(Option::as_deref).collect();
             connection.queue_bounded(&statement.sql, &parameters, rows_max);
         }
-        let has_written = "SELECT pg_catalog.pg_current_xact_id_if_assigned()";
-        match table.filter(|_| !once.is_first) {
-            Some(table) => connection.queue(
-                &format!("{has_written}, (SELECT result FROM {table} WHERE key = $1)"),
-                &[Some(once.key)],
-            ),
-            None => connection.queue(has_written, &[]),
-        }
-        let all = connection.results(bytes_max).await?;
+        let all = if let Some(table) = table.filter(|_| !once.is_first) {
+            let question = format!(
+                "SELECT pg_catalog.pg_current_xact_id_if_assigned(), (SELECT result FROM {table} WHERE key = $1)"
+            );
+            connection.queue(&question, &[Some(once.key)]);
+            connection.results(bytes_max).await?
+        } else {
+            // With `BEGIN` and the timeouts.
+            let queued = statements.len() + 2 + usize::from(!settings.read_only);
+            (connection.results_with_call(queued, self.has_written, bytes_max)).await?
+        };
         let (state, all) = all.split_last().ok_or_else(Error::malformed)?;
         let first = all.len().checked_sub(statements.len());
         let results = first

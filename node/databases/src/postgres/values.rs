@@ -60,9 +60,12 @@ fn push_value(json: &mut String, type_id: u32, value: Option<&[u8]>) {
         16 => return json.push_str(if text == "t" { "true" } else { "false" }),
         // bigint, smallint, integer, oid
         20 | 21 | 23 | 26 => {
-            text.parse::<i64>()
-                .is_ok_and(|number| number.unsigned_abs() <= SAFE_INTEGER_MAX)
-                && is_json()
+            let digits = text.strip_prefix('-').unwrap_or(&text);
+            let is_plain = digits == "0" || digits.starts_with(|first| matches!(first, '1'..='9'));
+            is_plain
+                && digits
+                    .parse::<u64>()
+                    .is_ok_and(|number| number <= SAFE_INTEGER_MAX)
         }
         // json, jsonb, real, double precision
         114 | 3_802 | 700 | 701 => is_json(),
@@ -70,6 +73,8 @@ fn push_value(json: &mut String, type_id: u32, value: Option<&[u8]>) {
     };
     if is_copied {
         json.push_str(&text);
+    } else if (text.bytes()).all(|byte| byte >= b' ' && byte != b'"' && byte != b'\\') {
+        json.extend(["\"", &text, "\""]);
     } else {
         let _infallible = write!(json, "{}", Value::from(text));
     }
@@ -78,7 +83,11 @@ fn push_value(json: &mut String, type_id: u32, value: Option<&[u8]>) {
 /// `[{"rows": [{COLUMN: VALUE}], "count": N}]`.
 pub(super) fn results_json(results: &[Rows], bytes_max: usize) -> Result<String, Error> {
     let mut json = String::from("[");
-    let separate = |json: &mut String| json.extend((!json.ends_with(['[', '{'])).then_some(','));
+    let separate = |json: &mut String| {
+        if !matches!(json.as_bytes().last(), Some(b'[' | b'{')) {
+            json.push(',');
+        }
+    };
     for result in results {
         let mut seen = BTreeSet::new();
         if let Some((name, _)) = result.columns.iter().find(|(name, _)| !seen.insert(name)) {
