@@ -13,9 +13,9 @@ use caxton_testing::{Need, needs};
 use super::{Site, configure, contains, secrets::sent_value, server::Server};
 use crate::node::{binary, calls::until_key, shell::succeed};
 
-const FIRST: &str = "secrets: {key_file: HOME/first.key}";
+pub(super) const FIRST: &str = "secrets: {key_file: HOME/first.key}";
 
-fn home() -> Result<Home> {
+pub(super) fn home() -> Result<Home> {
     let home = Home::new(binary())?;
     succeed(
         &home,

@@ -1,30 +1,20 @@
 //! Restricted content under the key of its tenant.
 
 use anyhow::{Result, ensure};
-use caxton_cluster_tests::{
-    Home,
-    operator::{Operator, durable, until},
-};
+use caxton_cluster_tests::operator::{Operator, durable, until};
 
-use super::{Site, configure, contains, server::Server};
+use super::{
+    Site, configure, contains,
+    keys::{FIRST, home},
+    server::Server,
+};
 use crate::node::{
-    binary,
     calls::until_key,
     shell::{succeed, three_nodes},
 };
 
-const FIRST: &str = "secrets: {key_file: HOME/first.key}";
 const SECOND: &str = "secrets: {key_file: HOME/second.key}";
 const BACKUP: &str = "all.backup --passphrase-file pass";
-
-fn home() -> Result<Home> {
-    let home = Home::new(binary())?;
-    succeed(
-        &home,
-        "umask 077; printf '%064d' 1 >first.key; printf '%064d' 2 >second.key; echo passphrase-of-a-backup >pass",
-    )?;
-    Ok(home)
-}
 
 /// With the restricted agent `vault`, whose key `pay` is `salary`.
 async fn site() -> Result<Site> {
