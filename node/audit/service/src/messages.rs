@@ -18,7 +18,7 @@ use std::{
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
-use caxton_audit::{BATCH_BYTES_MAX, Event, LINE_BYTES_MAX, Timestamp};
+use caxton_audit::{BATCH_BYTES_MAX, Context, Event, LINE_BYTES_MAX, Text, Timestamp};
 use caxton_files::{FileError, durable};
 
 use super::{run_shares::RunShares, summaries::Summaries};
@@ -27,8 +27,8 @@ use super::{run_shares::RunShares, summaries::Summaries};
 pub(super) const EVENT_BYTES_MAX: usize = 1_664;
 /// What a summary adds to a line: a count and a hash.
 const SUMMARY_BYTES_MAX: usize = 96;
-/// The longest actor and resource together with which any event of a message fits: `operator:NAME` and `TENANT/AGENT`.
-const PARTIES_BYTES_MAX: usize = 73 + 129;
+/// The most that a line has besides its texts and the quotation marks around them.
+const FRAME_BYTES_MAX: usize = 448;
 /// Repairs that the recorder may add to a batch.
 const REPAIRS_MAX: usize = 16;
 /// The marker in the data folder, with the time since which messages are accepted before their events are on disk.
@@ -44,15 +44,40 @@ pub(super) const fn batch_max(others: usize) -> usize {
 
 /// Whether an event fits into its share of a batch, which ids of entities can exceed. Most events need not be encoded for that.
 fn fits(event: &Event) -> bool {
-    let context = &event.context;
-    let (agent, fingerprint) = (&context.user_agent, &context.certificate_fingerprint);
-    let client = agent.as_ref().map_or(0, |agent| {
-        agent.as_str().len() + ",\"user_agent\":\"\"".len()
-    });
+    let room = EVENT_BYTES_MAX - SUMMARY_BYTES_MAX;
+    bytes_max(event) < room || event.to_line().len() < room
+}
+
+/// A bound of the length of an event's line.
+fn bytes_max(event: &Event) -> usize {
     // JSON needs at most two bytes for each.
-    let parties = 2 * (event.actor.as_str().len() + event.resource.as_str().len() + client);
-    (parties <= PARTIES_BYTES_MAX && context.chain.is_empty() && fingerprint.is_none())
-        || event.to_line().len() + SUMMARY_BYTES_MAX < EVENT_BYTES_MAX
+    fn bytes<'a, const MAX: usize>(texts: impl IntoIterator<Item = &'a Text<MAX>>) -> usize {
+        let quoted = |text: &Text<MAX>| 2 * text.as_str().len() + "\"\",".len();
+        texts.into_iter().map(quoted).sum()
+    }
+    let Context {
+        node,
+        address,
+        credential_id,
+        trace_id,
+        tenant,
+        rule,
+        chain,
+        user_agent,
+        certificate_fingerprint,
+    } = &event.context;
+    let texts = [
+        bytes([&event.actor]),
+        bytes([&event.action]),
+        bytes([&event.resource]),
+        bytes(&event.outcome.reason),
+        bytes(node.iter().chain(address).chain(credential_id)),
+        bytes(trace_id.iter().chain(tenant).chain(certificate_fingerprint)),
+        bytes(rule),
+        bytes(chain.as_slice()),
+        bytes(user_agent),
+    ];
+    FRAME_BYTES_MAX + texts.iter().sum::<usize>()
 }
 
 /// The queue of these events, and the marker of their existence.
@@ -274,7 +299,8 @@ impl MessageEvents {
 
 #[cfg(test)]
 mod tests {
-    use caxton_audit::{BATCH_EVENTS_MAX, EventType, Text};
+    use caxton_audit::{BATCH_EVENTS_MAX, Ending, EventType, Severity};
+    use caxton_capabilities::Reason;
 
     use super::*;
 
@@ -339,6 +365,34 @@ mod tests {
         assert!(batch_max(200) >= 360);
         assert!(batch_max(0) + REPAIRS_MAX <= BATCH_EVENTS_MAX);
         assert_eq!(batch_max(usize::MAX / LINE_BYTES_MAX - REPAIRS_MAX), 0);
+    }
+
+    #[test]
+    fn bound_of_a_line_holds_with_every_field() {
+        fn some<const MAX: usize>() -> Option<Text<MAX>> {
+            Some(Text::escape("\""))
+        }
+        let mut full = Event::new(at(0), EventType::AuthorizationAllow, "", "", "")
+            .ended(Ending::Success, "\"");
+        full.severity = Severity::Critical;
+        full.outcome.count = Some(u64::MAX);
+        full.context = Context {
+            node: some(),
+            address: some(),
+            credential_id: some(),
+            trace_id: some(),
+            tenant: some(),
+            rule: some(),
+            chain: Vec::from_iter(some()).try_into().unwrap(),
+            user_agent: some(),
+            certificate_fingerprint: some(),
+        };
+        for kind in EventType::ALL {
+            for reason in Reason::ALL {
+                (full.event_type, full.outcome.reason_code) = (*kind, Some(*reason));
+                assert!(full.to_line().len() <= bytes_max(&full), "{full:?}");
+            }
+        }
     }
 
     #[test]

@@ -2,8 +2,8 @@
 //!
 //! ```text
 //! 1  BEGIN, the timeouts, the statements, and a question: has this transaction written, and has this call a stored result?
-//! 2  only after a write: INSERT the result under the call's key, COMMIT
-//! 3  without waiting: the end of a transaction that has not written, DISCARD ALL
+//! 2  only after a write: INSERT the result under the call's key, COMMIT, DISCARD ALL
+//!    otherwise, without waiting: COMMIT, DISCARD ALL
 //! ```
 //!
 //! A repeated call runs its statements again, finds the stored result, and rolls back. If the first one is still in progress, the
@@ -31,6 +31,8 @@ const CREATE_TABLE: [&str; 2] = [
     "CREATE TABLE caxton_calls (key uuid PRIMARY KEY, result text NOT NULL, expires_at timestamptz NOT NULL)",
     "CREATE INDEX ON caxton_calls (expires_at)",
 ];
+/// SECURITY: ends each call, with its settings, temporary tables, advisory locks and cursors.
+const RESET: &str = "DISCARD ALL";
 /// One in so many writes of a connection deletes expired results, up to four times as many.
 const PURGE_EVERY: u32 = 64;
 /// The code of a result with another number of rows than `expect_rows`.
@@ -162,7 +164,7 @@ impl Session {
             Ok(results) => Ok(results),
             Err(refusal) => {
                 self.end("ROLLBACK");
-                // The earlier write of this call may be the cause, as of a duplicate key.
+                // The earlier write of this call may be the cause, as of a duplicate key. Or only the reset was refused.
                 let stored = match &table {
                     Some(table) => {
                         let sql = format!("SELECT result FROM {table} WHERE key = $1");
@@ -174,11 +176,10 @@ impl Session {
                     }
                     None => None,
                 };
+                self.end(RESET);
                 stored.ok_or(Error::Refused(refusal))
             }
         };
-        // SECURITY: settings, temporary tables, advisory locks and cursors end with their call.
-        self.end("DISCARD ALL");
         // The outcome stands if this fails, and the next call finds the connection broken.
         let _broken = self.connection.wire.send().await;
         outcome
@@ -189,7 +190,12 @@ impl Session {
         self.connection.end_unread();
     }
 
-    /// After a refusal the transaction may still be open.
+    fn end_without_write(&mut self, verb: &str) {
+        self.connection.queue(verb, &[]);
+        self.end(RESET);
+    }
+
+    /// After a refusal the transaction may still be open, and the connection is not reset.
     async fn transaction(
         &mut self,
         settings: &Settings,
@@ -243,15 +249,14 @@ impl Session {
             .and_then(|first| all.get(first..))
             .ok_or_else(Error::malformed)?;
         if let Some(stored) = state.text(1) {
-            self.connection.queue("ROLLBACK", &[]);
+            self.end_without_write("ROLLBACK");
             return Ok(stored.to_owned());
         }
         check_rows(statements, results, settings.rows_max)?;
         let json = results_json(results, bytes_max)?;
         match (state.text(0), table) {
-            // It is sent in one batch with the reset.
-            (None, _) if settings.read_only => self.connection.queue("ROLLBACK", &[]),
-            (None, _) => self.connection.queue("COMMIT", &[]),
+            (None, _) if settings.read_only => self.end_without_write("ROLLBACK"),
+            (None, _) => self.end_without_write("COMMIT"),
             (Some(_), Some(table)) => self.commit(table, &json, once).await?,
             // SECURITY: a statement can lift `READ ONLY`, but nothing is committed.
             (Some(_), None) if settings.read_only => {
@@ -282,6 +287,7 @@ impl Session {
             ],
         );
         self.connection.queue("COMMIT", &[]);
+        self.connection.queue(RESET, &[]);
         self.connection.results(OWN_BYTES_MAX).await?;
         if self.writes.is_multiple_of(PURGE_EVERY) {
             let expired = format!(

@@ -116,12 +116,13 @@ async fn connection_carries_nothing_to_the_next_agent() -> Result<()> {
         "DECLARE held CURSOR WITH HOLD FOR SELECT 1",
     ];
     let mut statements: Vec<_> = leaves.map(|sql| json!({ "sql": sql })).into();
-    site.expect(
-        "one",
-        &transaction(&json!(statements)),
-        r#""isError":false"#,
-    )
-    .await?;
+    // Only the table makes it a write.
+    for statements in [&statements[..], &statements[1..]] {
+        let call = transaction(&json!(statements));
+        site.expect("one", &call, r#""isError":false"#).await?;
+        assert_eq!(site.results("two", &state).await?, before);
+    }
+    site.repeated(&transaction(&json!(statements))).await?;
     assert_eq!(site.results("two", &state).await?, before);
     // A rollback does not release such a lock.
     statements.push(json!({"sql": "SELECT 1 / 0"}));
