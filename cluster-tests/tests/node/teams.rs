@@ -35,8 +35,10 @@ fn project_manager_runs_own_tenants_and_teams_and_no_others() -> Result<()> {
     refused(
         "pam",
         "tenant grant shop --group web@shop --role operator",
-        "not found",
+        "caxton group list",
     )?;
+    let misspelt = run(&home, "caxton group set web@shpo --operator bob")?.stderr;
+    ensure!(misspelt.contains("caxton tenant list"), "{misspelt}");
     refused(
         "pam",
         "group set web@shop --operator unknown",

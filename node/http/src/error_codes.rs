@@ -319,11 +319,16 @@ impl From<ChangeAccessError> for Failure {
     fn from(error: ChangeAccessError) -> Self {
         let text = error.to_string();
         match error {
-            ChangeAccessError::Change(ChangeError::Unknown {
-                kind: "operator", ..
-            }) => Self::not_found(text).command("caxton operator list"),
-            ChangeAccessError::Change(ChangeError::Unknown { .. } | ChangeError::NotCreated(_)) => {
-                Self::not_found(text)
+            ChangeAccessError::Change(ChangeError::Unknown { kind, .. }) => {
+                match kind.split(' ').next() {
+                    Some(noun @ ("operator" | "group" | "tenant")) => {
+                        Self::not_found(text).command(format!("caxton {noun} list"))
+                    }
+                    _ => Self::not_found(text),
+                }
+            }
+            ChangeAccessError::Change(ChangeError::NotCreated(_)) => {
+                Self::not_found(text).command("caxton tenant list")
             }
             ChangeAccessError::Change(
                 ChangeError::Exists { .. } | ChangeError::Changed { .. } | ChangeError::Deleting(_),
