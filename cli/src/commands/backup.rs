@@ -297,8 +297,8 @@ pub(super) async fn restore(app: &App, args: Restore) -> Result<Exit, CliError> 
         archive.omit_external();
     }
     let mut selection = Selection::new(app, &archive, file, &args).await?;
-    if let Some(key) = archive.key_of_restricted(selection.agents.iter().chain(&selection.entities))
-    {
+    let classes = archive.classes_step(selection.agents.iter().chain(&selection.entities));
+    if let Some((_, Some(key))) = &classes {
         app.terminal.hint(&format!(
             "  restricted agents run only on nodes with the key {key} as `secrets.key_file` or `previous_key_file`; `caxton doctor` checks that"
         ));
@@ -310,8 +310,7 @@ pub(super) async fn restore(app: &App, args: Restore) -> Result<Exit, CliError> 
     }
     progress.step(&format!("  restoring {} …", selection.counts()));
     let (archive, mut contents) = (Arc::new(archive), Contents::default());
-    if let Some(classes) = archive.classes_step(selection.agents.iter().chain(&selection.entities))
-    {
+    if let Some((classes, _)) = classes {
         client.succeed(step(classes).endless()).await?;
     }
     if !selection.has_only_entities {

@@ -53,7 +53,7 @@ pub trait TenantKeys: Send + Sync + 'static {
     fn open(&self, sealed: &[u8]) -> Result<Vec<u8>, LedgerError>;
 }
 
-/// What all ledgers of a node share to seal content. Without keys they write and read it as it is stored.
+/// What all ledgers of a node share to seal content. Without keys they write it as it is, and cannot read sealed content.
 #[derive(Clone, Default)]
 pub struct Sealing(Arc<OnceLock<Keys>>);
 

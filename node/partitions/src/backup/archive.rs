@@ -142,20 +142,16 @@ impl Archive {
         }
     }
 
-    /// The step that must precede the content of these agents or entities, if any of them has a class or its tenant a key.
-    pub fn classes_step<'a>(&self, wanted: impl Iterator<Item = &'a Address>) -> Option<Vec<u8>> {
-        let export = Access::decode(&self.access).ok()?.classes_of(wanted);
-        (export != Access::default()).then(|| encode(&Step::Classes, &export.encode()))
-    }
-
-    /// The id of the key-encryption key that the restricted content of these agents needs, if any.
-    pub fn key_of_restricted<'a>(
+    /// The step that must precede the content of these agents or entities, if any of them has a class or its tenant a key. With the id
+    /// of the key-encryption key that their restricted content needs.
+    pub fn classes_step<'a>(
         &self,
         wanted: impl Iterator<Item = &'a Address>,
-    ) -> Option<String> {
+    ) -> Option<(Vec<u8>, Option<String>)> {
         let export = Access::decode(&self.access).ok()?.classes_of(wanted);
-        let (_, sealed) = export.sealed_tenant_keys().next()?;
-        Some(sealed.kek.clone())
+        let key = export.sealed_tenant_keys().next();
+        let key = key.map(|(_, sealed)| sealed.kek.clone());
+        (export != Access::default()).then(|| (encode(&Step::Classes, &export.encode()), key))
     }
 
     /// The step that asks which of the `wanted` agents exist, and refuses a placement of the others that no node meets.
