@@ -80,7 +80,7 @@ pub trait Hops: Send + Sync + 'static {
     }
 }
 
-/// Records messages that policies or tokens denied, and those that restricted agents read. Never blocks.
+/// Records messages that policies or tokens denied. Never blocks.
 pub trait Denials: Send + Sync + 'static {
     /// Records a denied message. `trace` is `None` if a program was refused before the message had one.
     fn denied(
@@ -90,9 +90,6 @@ pub trait Denials: Send + Sync + 'static {
         trace: Option<TraceId>,
         why: &Denied,
     );
-
-    /// Records that a restricted agent receives a message.
-    fn read_restricted(&self, _envelope: &Envelope) {}
 }
 
 /// A message of an agent that was not delivered.

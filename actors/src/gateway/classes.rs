@@ -30,7 +30,7 @@ impl Gateway {
     }
 
     /// The reason of an agent's fault, as `reader` may have it. The program chooses that text, and the node's answers and dead letters
-    /// have neither a class nor a tenant's key.
+    /// have neither a class nor a tenant's key. The reason of a fault of the node has nothing of the program, and is in no log.
     pub(crate) fn disclosed_reason(
         &self,
         agent: &Address,
@@ -40,7 +40,8 @@ impl Gateway {
         let trust = self.0.parts.trust.now();
         let access = trust.snapshot();
         let is_lower = (reader.as_agent()).is_some_and(|reader| !access.may_flow(agent, reader));
-        if is_lower || access.holds(agent) == Classification::Restricted {
+        let is_classified = is_lower || access.holds(agent) == Classification::Restricted;
+        if is_classified && !fault.is_of_node() {
             return "classified: the agent's log has the reason".to_owned();
         }
         fault.reason.clone()
@@ -52,7 +53,7 @@ impl Gateway {
         class.is_none_or(|class| class.sends <= Classification::Internal)
     }
 
-    /// The step without what a restricted agent has received or written; `None` if that is all of it. Audits what such an agent reads.
+    /// The step without what a restricted agent has received or written; `None` if that is all of it.
     pub(super) fn without_restricted(&self, envelope: &Envelope, mut step: Step) -> Option<Step> {
         let is_restricted = |party: &Principal| {
             let agent = party.as_agent();
@@ -66,13 +67,7 @@ impl Gateway {
             {
                 return None;
             }
-            // The message of an operator was audited when it was sent.
-            Step::Started { .. } | Step::Answered
-                if is_restricted(&envelope.receiver)
-                    && !matches!(envelope.sender, Principal::Operator(_)) =>
-            {
-                self.0.parts.denials.read_restricted(envelope);
-            }
+            Step::Failed { kind, .. } if *kind == ProgramFailure::UNAVAILABLE => {}
             // The program chooses its errors, and the paths of its requests.
             Step::Failed { reason, .. } | Step::DeadLettered { reason }
                 if is_restricted(&envelope.receiver) =>

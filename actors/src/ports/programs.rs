@@ -35,14 +35,15 @@ pub struct ProgramFailure {
 
 impl ProgramFailure {
     /// The kind of failures that the node caused.
-    const UNAVAILABLE: &'static str = "unavailable";
+    pub(crate) const UNAVAILABLE: &'static str = "unavailable";
 
     /// The kind for a remote agent whose device does not receive messages. The attempt does not count.
     pub const OFFLINE: &'static str = "offline";
     /// The kind for an instance that the sandbox has no room for.
     pub const AT_CAPACITY: &'static str = "at-capacity";
 
-    /// The node failed to provide something that the program needs, such as reading a key.
+    /// The node failed to provide something that the program needs, such as reading a key. SECURITY: `reason` has no text that the
+    /// program has chosen, because senders of any class receive it.
     #[must_use]
     pub const fn unavailable(reason: String) -> Self {
         Self {

@@ -18,7 +18,7 @@ use caxton_cluster_tests::{
 use caxton_testing::needs;
 use serde_json::Value;
 
-use crate::node::binary;
+use crate::node::{binary, shell::succeed};
 
 /// Size of the disk that the test fills.
 const DISK_KIB: usize = 256;
@@ -172,6 +172,41 @@ fn refused_as_unaudited(outcome: CommandOutput) -> Result<bool> {
     let full = "no space left on the data disk";
     ensure!(outcome.stderr.contains(full), "{outcome:?}");
     Ok(true)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restricted_agent_gets_no_message_while_the_audit_log_cannot_be_written() -> Result<()> {
+    let Some((home, folder)) = on_a_small_disk()? else {
+        return Ok(());
+    };
+    let data = folder.parent().context("no parent")?.to_str();
+    let node = home.start_node(&["--data", data.context("a path that is not UTF-8")?])?;
+    succeed(
+        &home,
+        "set -e; caxton agent classify vault restricted
+         caxton agent deploy demo:script --name vault --env 'BEFORE=after 100 tick add ticks'
+         caxton message send --to vault --content 'say begun' --wait",
+    )?;
+    let filler = PathBuf::from(format!(
+        "/proc/{}/root{}/filler",
+        node.id(),
+        folder.display()
+    ));
+    fill(&filler)?;
+    let field = |name: &str| succeed(&home, &format!("caxton agent list --jq '.items[0].{name}'"));
+    until("the refusal", async || {
+        Ok(field("last_error")?
+            .contains("cannot be audited")
+            .then_some(()))
+    })
+    .await?;
+    let handled = field("handled")?;
+
+    fs::remove_file(&filler)?;
+    until("the timer that has waited", async || {
+        Ok((field("handled")? != handled).then_some(()))
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -172,7 +172,8 @@ fn local_agent(app: &App, record: &AgentRecord) -> types::Agent {
         versions: Vec::new(),
         settings: None,
         outcome: None,
-        suspended: suspended.map(|reason| reason.to_string()),
+        suspended: (suspended.map(|reason| reason.to_string()))
+            .or_else(|| app.external.lacks_tenant_key(&record.address)),
         suspended_code: suspended,
         classification: class.map(|class| class.holds.to_string()),
         declassifies_to: class

@@ -12,14 +12,15 @@ use std::{
 };
 
 use caxton_actors::{
+    envelope::Envelope,
     new_message::NewMessage,
     ports::{Call, CallResult, Delivered, Progress, Rest},
 };
-use caxton_sandbox::{AwaitedReply, CallError};
+use caxton_sandbox::CallError;
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 
-use crate::{external::Charge, messages::reply_of};
+use crate::{external::Charge, messages::error_of};
 
 struct Request {
     message: NewMessage,
@@ -47,7 +48,7 @@ impl Requests {
         message: NewMessage,
         timeout: Duration,
         charge: Option<Arc<Charge>>,
-    ) -> AwaitedReply {
+    ) -> impl Future<Output = Result<Arc<Envelope>, CallError>> + use<> {
         let (reply, replied) = oneshot::channel();
         let mut slot = self.slot();
         slot.request = Some(Box::new(Request {
@@ -58,15 +59,15 @@ impl Requests {
         if let Some(waker) = slot.waker.take() {
             waker.wake();
         }
-        Box::pin(async move {
+        async move {
             let result = replied
                 .await
                 .map_err(|_dropped| CallError::new("stopped", "the reaction has ended"))?;
             charge
                 .iter()
                 .for_each(|charge| charge.settle_share(&result));
-            reply_of(result)
-        })
+            result.map_err(error_of)
+        }
     }
 
     /// Tells the actor that the reaction has begun an external call.

@@ -26,6 +26,7 @@ use caxton_sandbox::{
     Outgoing, ProgramClock, Task, Timer,
 };
 
+pub(crate) use self::tasks::is_trial;
 use crate::{
     authority::SenderAuthority,
     calls::Requests,

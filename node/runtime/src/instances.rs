@@ -17,7 +17,7 @@ use futures_util::future::BoxFuture;
 use crate::{
     failures::{fault_of, unloaded},
     host::ProgramHost,
-    imports::AgentHost,
+    imports::{AgentHost, is_trial},
     messages::message_of,
     runnable::{Runnable, Started},
 };
@@ -163,6 +163,15 @@ impl Instance for Running {
 
 impl Running {
     async fn react(self: Box<Self>, envelope: Arc<Envelope>) -> Delivered {
+        if !is_trial(&envelope)
+            && let Err(reason) = self.slot.node.external.audit_read(&envelope).await
+        {
+            return Delivered {
+                instance: Some(self),
+                result: Err(ProgramFailure::unavailable(reason)),
+                usage: Usage::default(),
+            };
+        }
         let Self {
             instance,
             host,

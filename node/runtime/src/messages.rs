@@ -5,7 +5,7 @@ use caxton_actors::{
         self, CONTENT_TYPE_BYTES_MAX, Envelope, LABEL_BYTES_MAX, is_content_type, is_label,
     },
     new_message::ProtocolChoice,
-    ports::CallResult,
+    ports::CallFailure,
 };
 use caxton_capabilities::{ConversationId, Principal, TenantId, Topic};
 use caxton_sandbox::{self as sandbox, AgentError, CallError, Message, Outgoing};
@@ -99,10 +99,8 @@ fn check_label(text: Option<&str>) -> Result<(), AgentError> {
     }
 }
 
-pub(crate) fn reply_of(result: CallResult) -> Result<Message, CallError> {
-    result
-        .map(|reply| message_of(&reply))
-        .map_err(|failure| CallError::new(&failure.kind, failure.reason))
+pub(crate) fn error_of(failure: CallFailure) -> CallError {
+    CallError::new(&failure.kind, failure.reason)
 }
 
 pub(crate) fn message_of(envelope: &Envelope) -> Message {

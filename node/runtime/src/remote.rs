@@ -110,7 +110,7 @@ impl std::fmt::Debug for RemoteHost {
 
 impl RemoteHost {
     /// # Errors
-    /// This node cannot use a secret of the agent's models or tools.
+    /// This node cannot use a secret of the agent's models or tools, or cannot audit a restricted message.
     pub async fn new(
         node: &ProgramHost,
         order: &StartOrder,
@@ -118,6 +118,8 @@ impl RemoteHost {
     ) -> Result<Self, ProgramFailure> {
         node.require_secrets(&order.address, &order.version, false)
             .await?;
+        let audited = node.external.audit_read(&handled).await;
+        audited.map_err(ProgramFailure::unavailable)?;
         let limits = Arc::new(node.limits_of(&order.version)?);
         let host = AgentHost::new(order, node.clone(), limits);
         host.authority.begin(Some(handled));

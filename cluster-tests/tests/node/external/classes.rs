@@ -60,6 +60,26 @@ async fn content_reaches_no_lower_class_unless_its_agent_may_declassify() -> Res
 }
 
 #[tokio::test]
+async fn answer_of_the_node_hides_an_error_from_a_lower_class() -> Result<()> {
+    let site = site().await?;
+    site.deploy("till", "")?;
+    for (class, is_disclosed) in [("internal", true), ("confidential", false)] {
+        let id = site.sh(&format!(
+            "caxton agent classify till {class} >&2; caxton message send --to desk --content 'send till fail salary' --jq .message"
+        ))?;
+        let answer = until("the answer of the node", async || {
+            let answer = site.sh(&format!(
+                r#"caxton message trace {id} --content --jq '.messages[] | select(.sender == "node") | .content.text // ""' || true"#
+            ))?;
+            Ok(answer.contains("reason").then_some(answer))
+        })
+        .await?;
+        assert_eq!(answer.contains("salary"), is_disclosed, "{answer}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn only_who_administers_the_tenant_classifies_or_deploys_what_declassifies() -> Result<()> {
     let site = Site::start().await?;
     site.sh("caxton operator set dana --role agent-designer; caxton apikey create dana --operator dana --out dana.key")?;
@@ -127,13 +147,15 @@ async fn restricted_content_is_absent_from_traces_and_each_message_is_audited() 
         6,
         "{events}"
     );
-    // The request and its reply.
+    // The request and its reply, which a run receives as a task.
     site.ask("vault", "ask safe say up").await?;
-    until("both reads", async || {
+    site.deploy("vault", "--right 'send *' --journal --grant")?;
+    site.sh("caxton message send --to vault --delivery at-least-once --content 'ask safe say up' --wait")?;
+    until("all reads", async || {
         let events = site.sh("caxton audit list --tail 1000 -o ndjson")?;
         let readers = events.lines().filter(|line| line.contains("message.read"));
         let readers = readers.map(|line| line.contains(r#""actor":"default/safe""#));
-        Ok((Vec::from_iter(readers) == [true, false]).then_some(()))
+        Ok((Vec::from_iter(readers) == [true, false, true, false]).then_some(()))
     })
     .await
 }

@@ -122,6 +122,10 @@ async fn node_without_the_key_refuses_restricted_content_and_a_new_key_keeps_it(
         "caxton message send --to vault --delivery at-least-once --content 'add n'",
         locked,
     )?;
+    let send = "caxton message send --to vault --content 'say yes' --wait 2>&1 || true";
+    contains(&site.sh(send)?, locked)?;
+    contains(&site.sh("caxton agent list 2>&1")?, "suspended: vault")?;
+    contains(&site.sh("caxton agent show vault --jq .suspended")?, locked)?;
     contains(
         &site.sh("caxton doctor || true")?,
         "cannot open the key of 1 tenant",

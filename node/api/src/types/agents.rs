@@ -346,10 +346,10 @@ pub struct Agent {
     /// The lower class of what it sends, if it may declassify.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub declassifies_to: Option<String>,
-    /// Why its program may not run now, whatever its state: a revocation, a blocked tenant or a freeze.
+    /// Why its program may not run now, whatever its state: a revocation, a blocked tenant, a freeze, or a key that its node lacks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub suspended: Option<String>,
-    /// The same, for programs.
+    /// The same, for programs. Absent for a missing key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schema(value_type = Option<crate::openapi::ReasonWord>))]
     pub suspended_code: Option<Reason>,

@@ -62,29 +62,6 @@ impl Denials for Audit {
         }
         self.append(event);
     }
-
-    fn read_restricted(&self, envelope: &caxton_actors::envelope::Envelope) {
-        let Some(reader) = envelope.receiver.as_agent() else {
-            return;
-        };
-        let resource = format!("{}/{}", reader.tenant, envelope.id);
-        let event = self.event(EventType::AuthorizationAllow, "message.read", &resource);
-        let reason = format!("restricted message from {}", envelope.sender);
-        let mut event = event.ended(Ending::Success, &reason);
-        event.actor = Text::escape(&reader.to_string());
-        event.context.tenant = Some(Text::escape(reader.tenant.as_str()));
-        event.context.trace_id = Some(Text::escape(&envelope.trace.trace.to_string()));
-        match self.messages.push(event) {
-            Ok(true) => self.notify(crate::LogCommand::Wake),
-            Ok(false) => {}
-            Err(event) => {
-                if !self.messages.is_accepting() {
-                    self.notify(crate::LogCommand::AcceptMessages);
-                }
-                self.append(*event);
-            }
-        }
-    }
 }
 
 /// Records changes of agents and members until the node stops.

@@ -89,12 +89,8 @@ impl Call<'_> {
             &refusal.public_text(),
             Some(refusal.reason()),
         );
-        if in_force
-            .trust()
-            .is_stale(self.service.environment.now())
-            .is_some()
-        {
-            self.note_outage(&reason);
+        if let Some(stale) = in_force.trust().is_stale(self.service.environment.now()) {
+            self.note_outage(&format!("`{action}` of a {kind} is not permitted: {stale}"));
         }
         Err(failure)
     }

@@ -8,7 +8,7 @@ use std::{
 
 use caxton_access::state::{SecretRow, of_tenant};
 use caxton_actors::ports::{AgentRecord, Desired, Version};
-use caxton_capabilities::{Action, Address, Classification, Grant, Name, Pattern};
+use caxton_capabilities::{Action, Address, Grant, Name, Pattern};
 use caxton_cluster::checks::SecretCounts;
 
 use super::{service::External, values::ValueError};
@@ -39,6 +39,17 @@ impl External {
         None
     }
 
+    /// Why this node cannot use the key of an agent's tenant, if the agent is restricted.
+    pub fn lacks_tenant_key(&self, agent: &Address) -> Option<String> {
+        if !self.is_restricted(agent) {
+            return None;
+        }
+        let in_force = self.access.in_force();
+        let mut keys = of_tenant(&in_force.access.tenant_keys, &agent.tenant);
+        let error = keys.find_map(|(name, row)| self.tenant_keys.key(name, row).err())?;
+        Some(error.to_string())
+    }
+
     /// Why this node cannot run a version: it cannot use the key of a restricted agent's tenant, or a secret that was granted to
     /// the agent, that one of its models or tools has, or on which its last reaction has failed.
     pub(crate) fn lacks_secret(
@@ -47,15 +58,10 @@ impl External {
         version: &Version,
         has_placeholders: bool,
     ) -> Option<String> {
-        let in_force = self.access.in_force();
-        let access = &in_force.access;
-        if in_force.trust().snapshot().holds(agent) == Classification::Restricted {
-            let mut keys = of_tenant(&access.tenant_keys, &agent.tenant);
-            if let Some(error) = keys.find_map(|(name, row)| self.tenant_keys.key(name, row).err())
-            {
-                return Some(error.to_string());
-            }
+        if let Some(reason) = self.lacks_tenant_key(agent) {
+            return Some(reason);
         }
+        let access = &self.access.in_force().access;
         let mut secrets = of_tenant(&access.secrets, &agent.tenant);
         let grants = || {
             version

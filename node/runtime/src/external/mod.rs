@@ -16,6 +16,7 @@
 //! service      what all calls of a node share
 //!   values       values of secrets: unsealed or read from files, and cached
 //!   tenant_keys  the keys with which ledgers seal restricted content
+//!   reads        the audit of what restricted agents read
 //!   availability which secrets the node can use, and so which agents it can run
 //!   sessions     sessions with servers of tools
 //!   budgets      tokens, calls and bytes of today
@@ -35,6 +36,7 @@ mod libraries;
 mod models;
 mod open_calls;
 mod prompts;
+mod reads;
 mod record;
 mod retries;
 mod run_budget;

@@ -18,7 +18,7 @@ use super::{
     libraries::{self, library_request},
     stored::request_of,
 };
-use crate::messages::reply_of;
+use crate::messages::{error_of, message_of};
 
 pub(crate) enum Work {
     External(ExternalCall),
@@ -165,10 +165,14 @@ impl Caller {
             }
         };
         self.charge.settle_share(&result);
-        Ok(
-            reply_of(result).map_or_else(ExternalEvent::Failed, |reply| {
-                ExternalEvent::Reply(Box::new(reply))
-            }),
-        )
+        let reply = match result {
+            Ok(reply) => reply,
+            Err(failure) => return Ok(ExternalEvent::Failed(error_of(failure))),
+        };
+        if let Err(reason) = self.node.external.audit_read(&reply).await {
+            self.effects.note_outage(self.run.as_deref(), reason);
+            return Err(halted(Halted));
+        }
+        Ok(ExternalEvent::Reply(Box::new(message_of(&reply))))
     }
 }

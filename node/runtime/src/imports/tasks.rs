@@ -18,14 +18,14 @@ use futures_util::future::OptionFuture;
 use super::AgentHost;
 use crate::{
     external::{Caller, OpenCalls, RunBudget, Work, terms_for_message},
-    messages::invalid,
+    messages::{invalid, message_of},
 };
 
 const NEEDS_RUN: &str =
     "needs a run: deploy the agent with a journal, and send its message at-least-once";
 
 /// The reaction to the health message of a trial has no effect. A timer can have the same sender and content type.
-fn is_trial(handled: &Envelope) -> bool {
+pub(crate) fn is_trial(handled: &Envelope) -> bool {
     handled.sender == Principal::Node
         && handled.performative == Performative::Query
         && &*handled.content_type == HEALTH_CONTENT_TYPE
@@ -191,7 +191,16 @@ impl AgentHost {
         let left = request.reply_by.map_or(timeout, |by_ms| {
             Duration::from_millis(by_ms.saturating_sub(self.now_ms()))
         });
-        Ok(self.requests.ask(request, left.min(timeout), charge))
+        let replied = self.requests.ask(request, left.min(timeout), charge);
+        let (external, noted) = (Arc::clone(&self.node.external), Arc::clone(&self.noted));
+        Ok(Box::pin(async move {
+            let reply = replied.await?;
+            if let Err(reason) = external.audit_read(&reply).await {
+                noted.note_outage(None, reason);
+                return Err(CallError::new("stopped", "the reaction has ended"));
+            }
+            Ok(message_of(&reply))
+        }))
     }
 
     fn next_request(&self) -> Option<[u8; 32]> {
