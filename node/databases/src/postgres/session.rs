@@ -33,6 +33,8 @@ const CREATE_TABLE: [&str; 2] = [
 ];
 /// SECURITY: ends each call, with its settings, temporary tables, advisory locks and cursors.
 const RESET: &str = "DISCARD ALL";
+/// Precedes each use of the table of results, to which a role that a statement has taken has no access.
+const OWN_ROLE: &str = "RESET ROLE";
 /// One in so many writes of a connection deletes expired results, up to four times as many.
 const PURGE_EVERY: u32 = 64;
 /// The code of a result with another number of rows than `expect_rows`.
@@ -232,22 +234,21 @@ impl Session {
             let parameters: Vec<_> = statement.parameters.iter().map(Option::as_deref).collect();
             connection.queue_bounded(&statement.sql, &parameters, rows_max);
         }
+        // With `BEGIN` and the timeouts.
+        let first = 2 + usize::from(!settings.read_only);
+        let end = first + statements.len();
         let all = if let Some(table) = table.filter(|_| !once.is_first) {
             let question = format!(
                 "SELECT pg_catalog.pg_current_xact_id_if_assigned(), (SELECT result FROM {table} WHERE key = $1)"
             );
+            connection.queue(OWN_ROLE, &[]);
             connection.queue(&question, &[Some(once.key)]);
             connection.results(bytes_max).await?
         } else {
-            // With `BEGIN` and the timeouts.
-            let queued = statements.len() + 2 + usize::from(!settings.read_only);
-            (connection.results_with_call(queued, self.has_written, bytes_max)).await?
+            (connection.results_with_call(end, self.has_written, bytes_max)).await?
         };
         let (state, all) = all.split_last().ok_or_else(Error::malformed)?;
-        let first = all.len().checked_sub(statements.len());
-        let results = first
-            .and_then(|first| all.get(first..))
-            .ok_or_else(Error::malformed)?;
+        let results = all.get(first..end).ok_or_else(Error::malformed)?;
         if let Some(stored) = state.text(1) {
             self.end_without_write("ROLLBACK");
             return Ok(stored.to_owned());
@@ -278,6 +279,7 @@ impl Session {
     async fn commit(&mut self, table: &str, json: &str, once: Once<'_>) -> Result<(), Error> {
         let insert =
             format!("INSERT INTO {table} VALUES ($1, $2, now() + $3 * interval '1 second')");
+        self.connection.queue(OWN_ROLE, &[]);
         self.connection.queue(
             &insert,
             &[

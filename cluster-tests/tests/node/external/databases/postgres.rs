@@ -133,6 +133,21 @@ async fn connection_carries_nothing_to_the_next_agent() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn transaction_can_end_under_another_role() -> Result<()> {
+    needs!(Postgres, OpenSsl);
+    let server = DatabaseServer::postgres().await?;
+    server.sql("CREATE ROLE clerk ROLE app; CREATE TABLE entries (author name DEFAULT current_user); GRANT INSERT ON entries TO clerk")?;
+    let site = with_shop(&server, "").await?;
+    let call = transaction(
+        &json!([{"sql": "SET LOCAL ROLE clerk"}, {"sql": "INSERT INTO entries DEFAULT VALUES"}]),
+    );
+    assert_eq!(site.results("one", &call).await?[1]["count"], 1);
+    contains(&site.repeated(&call).await?, r#""count":1"#)?;
+    assert_eq!(server.sql("TABLE entries")?, "clerk\nclerk");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn named_statements_are_tools_with_rights_of_their_own() -> Result<()> {
     needs!(Postgres, OpenSsl);
     let server = DatabaseServer::postgres().await?;
