@@ -41,6 +41,11 @@ fn project_manager_runs_own_tenants_and_teams_and_no_others() -> Result<()> {
     ensure!(misspelt.contains("caxton tenant list"), "{misspelt}");
     refused(
         "pam",
+        "group set wbe@shop --none",
+        "group `wbe@shop` not found",
+    )?;
+    refused(
+        "pam",
         "group set web@shop --operator unknown",
         "operator `unknown` not found",
     )?;

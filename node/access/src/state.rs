@@ -114,6 +114,8 @@ pub enum ChangeError {
         "tenant `{0}` does not exist, or only through its agents: `caxton tenant create {0}` creates it"
     )]
     NotCreated(TenantId),
+    #[error("group `{0}` not found: no operator is in it, and the name of a team is NAME@TENANT")]
+    NoGroup(String),
     #[error("limit of {max} {what} reached")]
     Full { what: &'static str, max: usize },
     #[error(

@@ -319,13 +319,13 @@ impl From<ChangeAccessError> for Failure {
     fn from(error: ChangeAccessError) -> Self {
         let text = error.to_string();
         match error {
-            ChangeAccessError::Change(ChangeError::Unknown { kind, .. }) => {
-                match kind.split(' ').next() {
-                    Some(noun @ ("operator" | "group" | "tenant")) => {
-                        Self::not_found(text).command(format!("caxton {noun} list"))
-                    }
-                    _ => Self::not_found(text),
-                }
+            ChangeAccessError::Change(ChangeError::Unknown {
+                kind: kind @ ("operator" | "tenant"),
+                ..
+            }) => Self::not_found(text).command(format!("caxton {kind} list")),
+            ChangeAccessError::Change(ChangeError::Unknown { .. }) => Self::not_found(text),
+            ChangeAccessError::Change(ChangeError::NoGroup(_)) => {
+                Self::not_found(text).command("caxton group list")
             }
             ChangeAccessError::Change(ChangeError::NotCreated(_)) => {
                 Self::not_found(text).command("caxton tenant list")

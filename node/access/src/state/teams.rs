@@ -55,6 +55,12 @@ impl Access {
             }
         }
         if members.is_empty() {
+            // A misspelt name must not look like a removed access.
+            let has_role = (self.tenants.values().flat_map(|row| &row.group_roles))
+                .any(|(holder, _)| *holder == group);
+            if !has_role && !self.has_operator_in(&group) {
+                return Err(ChangeError::NoGroup(group));
+            }
             self.delete_groups(|other| other == group);
         }
         let changed = self
@@ -81,18 +87,8 @@ impl Access {
     ) -> Result<(), ChangeError> {
         self.active_tenant(tenant)?;
         // SECURITY: the members of a later group with that name would get the role.
-        if is_held
-            && !self
-                .operators
-                .values()
-                .any(|row| row.groups.contains(group))
-        {
-            let kind = if group.contains('@') {
-                "group of operators"
-            } else {
-                "group of operators (a team is NAME@TENANT)"
-            };
-            return Err(unknown(kind, group));
+        if is_held && !self.has_operator_in(group) {
+            return Err(ChangeError::NoGroup(group.to_owned()));
         }
         let held = (
             group.to_owned(),
@@ -117,6 +113,10 @@ impl Access {
         }
         roles.insert(held);
         Ok(())
+    }
+
+    fn has_operator_in(&self, group: &str) -> bool {
+        (self.operators.values()).any(|row| row.groups.contains(group))
     }
 
     fn active_tenant(&self, tenant: &TenantId) -> Result<(), ChangeError> {
