@@ -154,7 +154,15 @@ impl Actor for AgentActor {
             match state.start_instance(Role::Current, None).await {
                 Ok(instance) => state.instance = Some(instance),
                 // Starting is tried again with the first message, which then fails with this reason.
-                Err(fault) => state.arguments.port.status.set_error(&fault.to_string()),
+                Err(fault) => {
+                    let AgentArguments { gateway, port, .. } = &state.arguments;
+                    let reader = caxton_capabilities::Principal::Node;
+                    (port.status).set_error(&gateway.disclosed_reason(
+                        &port.address,
+                        &reader,
+                        &fault,
+                    ));
+                }
             }
         }
         state.set_alarm();

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use caxton_capabilities::ConversationId;
+use caxton_capabilities::{ConversationId, Principal};
 use ractor::ActorProcessingErr;
 
 use super::{
@@ -33,9 +33,9 @@ impl AgentState {
         port.status.failed.fetch_add(1, Ordering::Relaxed);
         port.count_for_entity(|counters| &counters.failed, 1);
         port.status.recent.add_failure(gateway.now(), waited);
-        port.status
-            .set_error(&format!("{}: {}", fault.kind, fault.reason));
-        let (kind, reason) = (fault.kind, fault.reason.clone());
+        let kind = fault.kind;
+        let reason = gateway.disclosed_reason(&port.address, &Principal::Node, fault);
+        port.status.set_error(&format!("{kind}: {reason}"));
         gateway.record(
             envelope,
             Step::Failed {
@@ -255,9 +255,9 @@ impl AgentState {
         answer: Option<&FinalAnswer>,
     ) -> Result<(), ActorProcessingErr> {
         let AgentArguments { gateway, port, .. } = &self.arguments;
-        let reason =
-            gateway.disclosed_reason(&port.address, &caxton_capabilities::Principal::Node, fault);
+        let reason = gateway.disclosed_reason(&port.address, &Principal::Node, fault);
         let letter = self.dead_letter(job, fault.kind, &reason);
+        let mut is_stored = true;
         if job.sequence.is_none() {
             let dead_lettered = self
                 .arguments
@@ -267,12 +267,13 @@ impl AgentState {
                 .put_dead_letter(letter.clone());
             if let Err(error) = dead_lettered.await {
                 tracing::warn!(message = %job.envelope.id, %error, "dead letter not stored");
+                is_stored = false;
             }
         }
         self.end(job, Mark::Dead(letter), answer).await?;
-        self.arguments
-            .gateway
-            .record(&job.envelope, Step::DeadLettered { reason });
+        if is_stored {
+            (self.arguments.gateway).record(&job.envelope, Step::DeadLettered { reason });
+        }
         Ok(())
     }
 

@@ -257,7 +257,13 @@ impl AgentState {
         fault: &ProgramFailure,
     ) -> Result<(), ActorProcessingErr> {
         self.cancel_asked_runs(job).await?;
-        let (gateway, reason) = (self.arguments.gateway.clone(), &fault.reason);
+        let gateway = self.arguments.gateway.clone();
+        // SECURITY: it is the program's own error if that has ended its compensation.
+        let reason = if gateway.may_disclose(&self.arguments.port.address, &job.envelope.sender) {
+            &fault.reason
+        } else {
+            &"the run was cancelled".to_owned()
+        };
         let answer = if job.is_late(self.now_ms()) {
             self.failure_answer(job, TOO_LATE, REPLY_BY_PASSED)
         } else {

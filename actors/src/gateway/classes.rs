@@ -8,6 +8,8 @@ use crate::{
     ports::ProgramFailure,
 };
 
+const HIDDEN: &str = "classified: the agent's log has the reason";
+
 impl Gateway {
     /// Refuses a call whose reply would be refused, so that it has no effect and its caller does not wait.
     pub(super) fn refuse_call_upward(&self, request: &Envelope) -> Result<(), NoRoute> {
@@ -29,22 +31,27 @@ impl Gateway {
         }
     }
 
-    /// The reason of an agent's fault, as `reader` may have it. The program chooses that text, and the node's answers and dead letters
-    /// have neither a class nor a tenant's key. The reason of a fault of the node has nothing of the program, and is in no log.
+    /// Whether `reader` may have a text that a program has chosen. The node's answers, dead letters and last errors have neither a class
+    /// nor a tenant's key.
+    pub(crate) fn may_disclose(&self, agent: &Address, reader: &Principal) -> bool {
+        let trust = self.0.parts.trust.now();
+        let access = trust.snapshot();
+        (reader.as_agent()).is_none_or(|reader| access.may_flow(agent, reader))
+            && access.holds(agent) != Classification::Restricted
+    }
+
+    /// The reason of an agent's fault, as `reader` may have it.
     pub(crate) fn disclosed_reason(
         &self,
         agent: &Address,
         reader: &Principal,
         fault: &ProgramFailure,
     ) -> String {
-        let trust = self.0.parts.trust.now();
-        let access = trust.snapshot();
-        let is_lower = (reader.as_agent()).is_some_and(|reader| !access.may_flow(agent, reader));
-        let is_classified = is_lower || access.holds(agent) == Classification::Restricted;
-        if is_classified && !fault.is_of_node() {
-            return "classified: the agent's log has the reason".to_owned();
+        if fault.is_of_node() || self.may_disclose(agent, reader) {
+            fault.reason.clone()
+        } else {
+            HIDDEN.to_owned()
         }
-        fault.reason.clone()
     }
 
     /// Whether the clients that listen to a topic get the publications of an agent. They have no class, and so count as internal.
@@ -67,12 +74,11 @@ impl Gateway {
             {
                 return None;
             }
-            Step::Failed { kind, .. } if *kind == ProgramFailure::UNAVAILABLE => {}
             // The program chooses its errors, and the paths of its requests.
-            Step::Failed { reason, .. } | Step::DeadLettered { reason }
-                if is_restricted(&envelope.receiver) =>
+            Step::Failed { kind, reason, .. }
+                if *kind != ProgramFailure::UNAVAILABLE && is_restricted(&envelope.receiver) =>
             {
-                "restricted: the agent's log has the reason".clone_into(reason);
+                HIDDEN.clone_into(reason);
             }
             Step::External(call) if is_restricted(&envelope.receiver) => {
                 if let Some((path, _)) = call.target.match_indices('/').nth(2) {

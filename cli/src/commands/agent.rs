@@ -122,8 +122,8 @@ async fn list(app: &App, args: ListAgents) -> Result<Exit, CliError> {
         let mut agents = agents.map_err(|error| suggest_tenant(error, tenant.as_deref()))?;
         if app.terminal.format.is_human() && app.terminal.out_is_terminal() {
             let is_frozen = freeze::frozen_check(&client).await.is_some();
-            for agent in agents.iter_mut().filter(|agent| agent.state == "running") {
-                if is_frozen {
+            for agent in agents.iter_mut().filter(|agent| agent.state != "stopped") {
+                if is_frozen && agent.state == "running" {
                     "frozen".clone_into(&mut agent.state);
                 } else if agent.suspended.is_some() {
                     "suspended".clone_into(&mut agent.state);
@@ -137,14 +137,15 @@ async fn list(app: &App, args: ListAgents) -> Result<Exit, CliError> {
         if let Some(tenant) = tenant.as_deref().filter(|_| agents.is_empty()) {
             super::hint_unknown(app, &client, Request::get(paths::TENANTS), "tenant", tenant).await;
         }
-        let suspended = agents
-            .iter()
-            .filter(|agent| agent.suspended.is_some() && agent.state == "running");
+        let suspended = agents.iter().filter(|agent| {
+            agent.suspended.is_some()
+                && !["stopped", "frozen", "suspended"].contains(&agent.state.as_str())
+        });
         let suspended: Vec<_> = suspended.map(|agent| agent.name.as_str()).collect();
         if !suspended.is_empty() {
             // Scripts read the column, so it stays as it is.
             app.terminal.hint(&format!(
-                "listed as running, but suspended: {}",
+                "suspended: {}; `caxton agent show` says why",
                 suspended.join(", ")
             ));
         }

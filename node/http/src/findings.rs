@@ -277,22 +277,22 @@ pub(crate) fn of_agent(load: &AgentLoad) -> Option<Finding> {
         mailbox_max,
         ..
     } = load;
-    let logs = || format!("agent logs {agent} --level warn");
+    let show = || format!("agent show {agent}");
     let finding = if load.state == "down" {
         critical(
             Of::AgentDown,
             format!("{agent} should run and does not"),
-            &logs(),
+            &show(),
         )
     } else if load.failures_per_s > 0.0 {
         warning(
             Of::AgentFailing,
             format!("{agent} fails to handle messages"),
-            &logs(),
+            &format!("agent logs {agent} --level warn"),
         )
     } else if *mailbox > 0 && *mailbox >= mailbox_max / 2 {
         let text = format!("{agent} is behind: {mailbox} of {mailbox_max} messages wait");
-        warning(Of::AgentBehind, text, &format!("agent show {agent}"))
+        warning(Of::AgentBehind, text, &show())
     } else {
         return None;
     };

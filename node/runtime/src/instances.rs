@@ -10,7 +10,6 @@ use caxton_actors::{
         Version,
     },
 };
-use caxton_capabilities::Address;
 use caxton_sandbox::{Host, Limits, Reservation};
 use futures_util::future::BoxFuture;
 
@@ -19,6 +18,7 @@ use crate::{
     host::ProgramHost,
     imports::{AgentHost, is_trial},
     messages::message_of,
+    refusals::line_time,
     runnable::{Runnable, Started},
 };
 
@@ -65,18 +65,23 @@ impl ProgramHost {
         limits.map_err(|error| ProgramFailure::lasting("limits", error.to_string()))
     }
 
-    /// Fails if this node cannot use a secret that the agent needs.
+    /// Fails if this node cannot use a secret that the agent needs, and writes the reason into the agent's log.
     pub(crate) async fn require_secrets(
         &self,
-        agent: &Address,
-        version: &Version,
+        order: &StartOrder,
         has_placeholders: bool,
     ) -> Result<(), ProgramFailure> {
+        let (agent, version) = (&*order.address.without_entity(), &order.version);
         let lacked = match self.external.lacks_secret(agent, version, has_placeholders) {
             None => Box::pin(self.external.still_lacks_secret(agent)).await,
             lacked => lacked,
         };
-        lacked.map_or(Ok(()), |reason| Err(ProgramFailure::unavailable(reason)))
+        let Some(reason) = lacked else {
+            return Ok(());
+        };
+        let at = line_time(&*self.environment);
+        self.logs.write(order.agent, None, at, "node", &reason);
+        Err(ProgramFailure::unavailable(reason))
     }
 
     /// Starts an instance in `slot`, or else in a new one.
@@ -109,8 +114,7 @@ impl ProgramHost {
             let limits = node.limits_of(&order.version)?;
             let has_placeholders =
                 (program.imports().iter()).any(|name| name.starts_with("caxton:agent/secrets"));
-            node.require_secrets(&agent, &order.version, has_placeholders)
-                .await?;
+            node.require_secrets(&order, has_placeholders).await?;
             let tenant = order.address.tenant.as_str();
             let slot = match slot {
                 Some(slot) => slot,

@@ -116,8 +116,7 @@ impl RemoteHost {
         order: &StartOrder,
         handled: Arc<Envelope>,
     ) -> Result<Self, ProgramFailure> {
-        node.require_secrets(&order.address, &order.version, false)
-            .await?;
+        node.require_secrets(order, false).await?;
         let audited = node.external.audit_read(&handled).await;
         audited.map_err(ProgramFailure::unavailable)?;
         let limits = Arc::new(node.limits_of(&order.version)?);

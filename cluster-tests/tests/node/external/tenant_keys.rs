@@ -115,6 +115,8 @@ async fn no_file_has_the_content_of_a_restricted_agent() -> Result<()> {
 async fn node_without_the_key_refuses_restricted_content_and_a_new_key_keeps_it() -> Result<()> {
     let site = site().await?;
     site.deploy("desk", "")?;
+    site.sh("caxton agent classify tills restricted")?;
+    site.deploy("tills", "--entities")?;
     let site = site.restart(SECOND)?;
     let locked = "cannot use the key of tenant `default`";
     site.refuses("caxton agent kv get vault pay", locked)?;
@@ -124,7 +126,19 @@ async fn node_without_the_key_refuses_restricted_content_and_a_new_key_keeps_it(
     )?;
     let send = "caxton message send --to vault --content 'say yes' --wait 2>&1 || true";
     contains(&site.sh(send)?, locked)?;
-    contains(&site.sh("caxton agent list 2>&1")?, "suspended: vault")?;
+    contains(
+        &site.sh("caxton agent list 2>&1")?,
+        "suspended: tills, vault",
+    )?;
+    let id =
+        site.sh("caxton message send --to default/tills/7 --content 'say yes' --jq .message")?;
+    until("the reason in the log and the trace", async || {
+        let trace = site.sh(&format!("caxton message trace {id} -o json || true"))?;
+        ensure!(!trace.contains("dead-lettered"), "{trace}");
+        let log = site.sh("caxton agent logs tills --level warn")?;
+        Ok((trace.contains(locked) && log.contains(locked)).then_some(()))
+    })
+    .await?;
     contains(&site.sh("caxton agent show vault --jq .suspended")?, locked)?;
     contains(
         &site.sh("caxton doctor || true")?,
@@ -194,6 +208,17 @@ async fn error_of_a_restricted_program_is_only_in_its_log() -> Result<()> {
         "log has the reason",
     )?;
     contains(&site.sh("caxton agent logs vault")?, "bonus")?;
+    let run = site.begin_waiting("vault", "promise p\nfail $pay").await?;
+    site.sh(&format!("caxton run cancel {run}"))?;
+    site.output(&run, "cancelled").await?;
+    contains(&site.sh("caxton agent logs vault")?, "salary")?;
+    let shown = site.sh(&format!(
+        "caxton agent list -o json; caxton run show {run} -o json"
+    ))?;
+    ensure!(
+        !shown.contains("bonus") && !shown.contains("salary"),
+        "{shown}"
+    );
     site.node.stop()?;
     let files = succeed(&site.home, "grep -rlF bonus .local/share/caxton || true")?;
     ensure!(
