@@ -4,6 +4,7 @@
 use std::{
     collections::BTreeMap,
     ffi::{OsStr, OsString},
+    future::pending,
     os::unix::ffi::OsStrExt as _,
     path::PathBuf,
     process::Stdio,
@@ -14,8 +15,8 @@ use std::{
 use rustix::process::{Pid, Signal, getpriority_process, kill_process_group, setpriority_pgrp};
 use serde::{Deserialize, Serialize};
 use tokio::{
-    io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex},
-    process::{Child, ChildStdin},
+    io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, copy, duplex},
+    process::Child,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -118,7 +119,7 @@ impl Command {
         secret: Option<&SecretValue>,
         network: &Network,
         supervision: Supervision,
-    ) -> Result<(DuplexStream, ChildStdin), CallFailure> {
+    ) -> Result<(DuplexStream, DuplexStream), CallFailure> {
         let failed = |reason: &dyn std::fmt::Display| {
             FailureKind::Unreachable.because(format!("cannot start the tool's command: {reason}"))
         };
@@ -140,24 +141,33 @@ impl Command {
             .stderr(Stdio::piped())
             .process_group(0);
         let mut group = Group(command.spawn().map_err(|error| failed(&error))?);
-        let (Some(input), Some(output), Some(errors)) = (
+        let (Some(mut input), Some(output), Some(errors)) = (
             group.0.stdin.take(),
             group.0.stdout.take(),
             group.0.stderr.take(),
         ) else {
             return Err(failed(&"it has no pipes"));
         };
-        let (masked, mut sink) = duplex(READ_BYTES);
+        let ((masked, mut sink), (requests, mut source)) = (duplex(READ_BYTES), duplex(READ_BYTES));
         network.spawn(async move {
             let forwarding = async {
                 supervision.forward(&group, output, &mut sink).await;
                 drop(group);
             };
-            // The sink closes last, so that the session knows the last errors when it learns of the end.
+            let feeding = async {
+                let _ended = copy(&mut source, &mut input).await;
+                drop(input);
+                pending::<()>().await;
+            };
+            // The sink and the source close last, so that the session knows the last errors when it learns of the end.
             let ended = async { tokio::join!(forwarding, supervision.keep_errors(errors)) };
-            supervision.stop.run_until_cancelled(ended).await;
+            tokio::select! {
+                () = supervision.stop.cancelled() => {}
+                _ = ended => {}
+                () = feeding => {}
+            }
         });
-        Ok((masked, input))
+        Ok((masked, requests))
     }
 }
 
