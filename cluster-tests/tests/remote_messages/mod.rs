@@ -69,6 +69,17 @@ async fn handled(operator: &Operator, count: u64) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn first_list_of_a_node_that_has_just_joined_is_complete() -> Result<()> {
+    let home = Home::new(binary())?;
+    let first = home.start_node(&[])?;
+    let _second = home.start_node(&["--join", &first.mesh_address()?])?;
+    let client = operator(&home, "node-2")?.client;
+    let page: Page<TraceSummary> = client.call(Request::get(paths::TRACES)).await?;
+    ensure!(page.missing_nodes.is_empty(), "{page:?}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn agents_on_two_nodes_converse_in_each_delivery_mode() -> Result<()> {
     let cluster = cluster().await?;
     let one = operator(&cluster.home, "dev")?;

@@ -266,6 +266,13 @@ impl Forwarding {
         (asked, missing)
     }
 
+    /// Only a new node waits, because a list must stay quick while a control node is down.
+    async fn until_trusted_for_list(&self, outgoing: &Outgoing) {
+        if self.locations().is_new() {
+            self.until_trusted(outgoing).await;
+        }
+    }
+
     /// The response of one member; none if it does not answer in time.
     async fn ask(
         &self,
@@ -274,6 +281,7 @@ impl Forwarding {
         outgoing: Option<Outgoing>,
     ) -> Option<Found> {
         let outgoing = outgoing?;
+        self.until_trusted_for_list(&outgoing).await;
         let asking = async {
             let mut body = RequestBody::EMPTY;
             let sent = self.peers().send(member, &outgoing, &mut body);
@@ -315,7 +323,10 @@ impl Forwarding {
             let outgoing = outgoing.as_ref();
             async move {
                 match outgoing {
-                    Some(outgoing) => MemberStream::open(peers, member, outgoing).await,
+                    Some(outgoing) => {
+                        self.until_trusted_for_list(outgoing).await;
+                        MemberStream::open(peers, member, outgoing).await
+                    }
                     None => MemberStream::Refused,
                 }
             }

@@ -46,6 +46,7 @@ pub(super) struct Locations {
     gateway: Gateway,
     partitions: Option<Arc<Partitions>>,
     is_development: bool,
+    started: Instant,
 }
 
 impl fmt::Debug for Locations {
@@ -67,6 +68,7 @@ impl Locations {
             gateway: app.tree.gateway.clone(),
             partitions: app.partitions.clone(),
             is_development: about.development,
+            started: Instant::now(),
         }
     }
 
@@ -214,6 +216,11 @@ impl Locations {
             }
         };
         let _late = timeout(INVITATION, invited).await;
+    }
+
+    /// Whether this node may have joined so recently that it is not a control node yet.
+    pub(super) fn is_new(&self) -> bool {
+        self.started.elapsed() < 2 * INVITATION
     }
 
     /// Whether a member is trusted with what it reports about clients.
