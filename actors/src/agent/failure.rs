@@ -266,7 +266,7 @@ impl AgentState {
                 .ledger()
                 .put_dead_letter(letter.clone());
             if let Err(error) = dead_lettered.await {
-                tracing::warn!(message = %job.envelope.id, %error, "dead letter not stored");
+                tracing::warn!(message_id = %job.envelope.id, %error, "dead letter not stored");
                 is_stored = false;
             }
         }

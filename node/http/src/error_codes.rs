@@ -109,9 +109,9 @@ impl From<LedgerError> for Failure {
                 Self::new(codes::NOT_DURABLE, "the store is not writable").because(&error)
             }
             LedgerError::Unreadable(_) => Self::internal("the store cannot be read", &error),
-            LedgerError::Locked(_) => {
-                Self::new(codes::NOT_READY, error.to_string()).retry_after(RETRY_AFTER_S)
-            }
+            LedgerError::Locked(_) => Self::new(codes::NOT_READY, error.to_string())
+                .retry_after(RETRY_AFTER_S)
+                .command("caxton doctor"),
             LedgerError::Quota { .. } => Self::invalid(error.to_string()),
             LedgerError::KeysFull => Self::new(
                 codes::Code {

@@ -460,7 +460,7 @@ impl Gateway {
         let (gateway, operator, reply) = (self.clone(), operator.clone(), Arc::clone(reply));
         self.0.tasks.spawn(async move {
             if let Err(error) = stored.await {
-                tracing::warn!(message = %reply.id, %error, "reply not stored");
+                tracing::warn!(message_id = %reply.id, %error, "reply not stored");
             }
             gateway.answer_waiting(&operator, &reply);
         });

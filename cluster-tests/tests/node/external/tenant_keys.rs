@@ -117,9 +117,12 @@ async fn node_without_the_key_refuses_restricted_content_and_a_new_key_keeps_it(
     site.deploy("desk", "")?;
     site.sh("caxton agent classify tills restricted")?;
     site.deploy("tills", "--entities")?;
+    site.sh("echo a-long-password | caxton secret set key --stdin")?;
     let site = site.restart(SECOND)?;
     let locked = "cannot use the key of tenant `default`";
-    site.refuses("caxton agent kv get vault pay", locked)?;
+    for text in [locked, "caxton doctor"] {
+        site.refuses("caxton agent kv get vault pay", text)?;
+    }
     site.refuses(
         "caxton message send --to vault --delivery at-least-once --content 'add n'",
         locked,
@@ -142,7 +145,7 @@ async fn node_without_the_key_refuses_restricted_content_and_a_new_key_keeps_it(
     contains(&site.sh("caxton agent show vault --jq .suspended")?, locked)?;
     contains(
         &site.sh("caxton doctor || true")?,
-        "cannot open the key of 1 tenant",
+        "need them; the node cannot open the key of 1 tenant",
     )?;
     site.expect("desk", "set a b\nsay hello", "hello").await?;
 

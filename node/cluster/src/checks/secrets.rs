@@ -32,26 +32,23 @@ pub struct SecretCounts {
 
 pub(super) fn check(counts: SecretCounts) -> Check {
     let (name, secrets) = ("secrets", |count| counted(count, "secret"));
-    if counts.locked > 0 {
-        let text = format!(
-            "the node lacks the key of {}, and does not run the agents that need them",
-            secrets(counts.locked)
-        );
+    if counts.locked + counts.locked_tenant_keys > 0 {
+        let of_secrets = (counts.locked > 0).then(|| {
+            format!(
+                "the node lacks the key of {}, and does not run the agents that need them",
+                secrets(counts.locked)
+            )
+        });
+        let of_tenants = (counts.locked_tenant_keys > 0).then(|| {
+            format!(
+                "the node cannot open the key of {}, and neither runs their restricted agents nor stores messages for them",
+                counted(counts.locked_tenant_keys, "tenant")
+            )
+        });
         return Check::warn(
             name,
-            text,
-            "give it their key as `secrets.key_file` or `previous_key_file`; `caxton secret show` prints its id",
-        );
-    }
-    if counts.locked_tenant_keys > 0 {
-        let text = format!(
-            "the node cannot open the key of {}, and neither runs their restricted agents nor stores messages for them",
-            counted(counts.locked_tenant_keys, "tenant")
-        );
-        return Check::warn(
-            name,
-            text,
-            "give it the cluster's key as `secrets.key_file` or `previous_key_file`, or repair its provider",
+            Vec::from_iter(of_secrets.into_iter().chain(of_tenants)).join("; "),
+            "give it the key as `secrets.key_file` or `previous_key_file`, or repair its provider; `caxton secret show NAME` or `caxton agent show NAME` prints its id",
         );
     }
     if counts.without_directory > 0 {
@@ -87,7 +84,7 @@ pub(super) fn check(counts: SecretCounts) -> Check {
         return Check::warn(
             name,
             text,
-            "`caxton secret list` on this node shows them as `stale` or `missing`, and `caxton secret show` has the reason",
+            "`caxton secret list` on this node shows them as `stale` or `missing`, and `caxton secret show NAME` has the reason",
         );
     }
     if counts.without_secret > 0 {
