@@ -1,10 +1,15 @@
 //! Follows revocations, policies, leaders and time. Without a session it only waits.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use caxton_access::service::Author;
 use caxton_capabilities::Address;
 use caxton_metadata::{Change, GATEWAYS};
+use caxton_pki::IssuerId;
 use caxton_remote::protocol::CloseCode;
 use tokio::{
     task::coop::consume_budget,
@@ -163,17 +168,23 @@ impl Devices {
     }
 
     /// Stores the certificates with which a device that was away during a rotation of the root can still verify a gateway.
-    async fn keep_cross_signed(&self) {
-        let credentials = self.parts.cluster.mesh.credentials();
-        let issuers: Vec<&[u8]> = credentials
-            .chain()
-            .iter()
-            .skip(1)
-            .map(|issuer| &**issuer)
-            .collect();
-        if issuers.len() < 2 || self.parts.cluster.ca().is_none() {
+    /// Call it before a root is retired, which removes them from the cluster's state.
+    pub async fn keep_cross_signed(&self) {
+        if !self.is_used() || self.parts.cluster.ca().is_none() {
             return;
         }
+        let (published, credentials) = (self.publish(false), self.parts.cluster.mesh.credentials());
+        let mut authorities = BTreeMap::<_, Vec<&[u8]>>::new();
+        for certificate in published.bundle.intermediates() {
+            let id = IssuerId::of(certificate).ok();
+            authorities.entry(id).or_default().push(certificate);
+        }
+        // All roots have certified the newest intermediate, which this node may not use yet.
+        let is_own = |all: &[&[u8]]| credentials.chain().iter().any(|own| all.contains(&&**own));
+        let newest = (authorities.into_values()).max_by_key(|all| (all.len(), is_own(all)));
+        let Some(issuers) = newest.filter(|all| all.len() > 1) else {
+            return;
+        };
         let wanted = rows::encode(&issuers);
         if self
             .control()

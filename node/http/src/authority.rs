@@ -59,6 +59,9 @@ pub(crate) async fn rotate_authority(call: &Call) -> Answer<Plan<'_>> {
             _ => EventType::CertificateRotated,
         };
         let record = call.record(kind, &details);
+        if let (Rotation::Retire, Some(devices)) = (&rotation, &node.devices) {
+            devices.keep_cross_signed().await;
+        }
         let begun = ca
             .rotate(rotation, record)
             .await
