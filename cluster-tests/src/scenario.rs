@@ -147,7 +147,7 @@ impl Scenario {
             _ => false,
         };
         if self.steps.iter().any(is_late) {
-            needs!(Iptables);
+            needs!(Iptables, PacketQueues);
         }
         let Some(network) = Network::new(self.machines)? else {
             return Ok(false);

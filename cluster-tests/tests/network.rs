@@ -43,7 +43,7 @@ fn play(
 #[test]
 fn injected_latency_delays_and_reorders_packets() -> Result<()> {
     const PACKETS: u8 = 100;
-    needs!(Iptables);
+    needs!(Iptables, PacketQueues);
     let Some(mut network) = Network::new(2)? else {
         return Ok(());
     };

@@ -86,7 +86,7 @@ impl Site {
     /// # Errors
     /// As [`Self::create`].
     pub async fn create_with(binary: &str, variables: &[(&str, &str)]) -> Result<Option<Self>> {
-        needs!(Faketime, Iptables, Mounts);
+        needs!(Faketime, Iptables, PacketQueues, Mounts);
         let Some(network) = Network::new(MACHINES + 1)? else {
             return Ok(None);
         };

@@ -9,6 +9,7 @@
 mod need;
 pub mod rounds;
 mod skip;
+mod trials;
 
 pub use need::Need;
 pub use skip::{Skipped, is_skipped, skip};

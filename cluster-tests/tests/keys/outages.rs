@@ -72,7 +72,7 @@ fn node_serves_messages_and_revokes_keys_while_its_token_is_unplugged() -> Resul
 
 #[test]
 fn leader_without_its_provider_hands_over_and_failed_revocations_can_be_repeated() -> Result<()> {
-    needs!(Moto);
+    needs!(Kms);
     let mut site = Site::with(Provider::Service("google"))?;
     site.configure("security: {ca_provider: google-kms}")?;
     site.sh("cp credentials first; cp node.yaml others.yaml; sed -i 's/: credentials/: first/' node.yaml")?;
@@ -136,7 +136,7 @@ fn control_node_with_another_token_reports_the_missing_keys() -> Result<()> {
 
 #[test]
 fn key_of_the_ca_that_is_scheduled_for_destruction_is_reported() -> Result<()> {
-    needs!(Moto);
+    needs!(Kms);
     let mut site = Site::with(Provider::Service("google"))?;
     site.configure("security: {ca_provider: google-kms}")?;
     site.found(1, "")?;

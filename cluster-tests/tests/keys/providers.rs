@@ -102,19 +102,19 @@ fn ca_lives_in_a_token_without_ml_dsa() -> Result<()> {
 
 #[test]
 fn ca_lives_in_aws_kms() -> Result<()> {
-    needs!(Moto, Curl);
+    needs!(Kms, ExternalMu, Curl);
     check_life(Provider::Service("aws-ml-dsa"), true)
 }
 
 #[test]
 fn ca_lives_in_google_kms() -> Result<()> {
-    needs!(Moto, Curl);
+    needs!(Kms, ExternalMu, Curl);
     check_life(Provider::Service("google"), true)
 }
 
 #[test]
 fn cluster_moves_from_files_into_a_provider() -> Result<()> {
-    needs!(Moto, Curl);
+    needs!(Kms, Curl);
     let mut site = Site::with(Provider::Service("aws"))?;
     site.configure("security: {ca_passphrase_file: passphrase}\nencryption: {key_file: file.key}\nsecrets: {key_file: file.key}")?;
     site.found(1, "--passphrase-file passphrase")?;
@@ -218,7 +218,7 @@ fn keys_move_into_a_token_and_back() -> Result<()> {
 
 #[test]
 fn key_that_only_encrypts_is_refused_for_secrets() -> Result<()> {
-    needs!(Moto);
+    needs!(Kms);
     let mut site = Site::with(Provider::Service("google"))?;
     // Google accepts the name of a version only for encryption.
     let version =
@@ -234,7 +234,7 @@ fn key_that_only_encrypts_is_refused_for_secrets() -> Result<()> {
 
 #[test]
 fn google_hsm_without_ml_dsa_wraps_the_mesh_keys() -> Result<()> {
-    needs!(Moto);
+    needs!(Kms);
     let mut site = Site::with(Provider::Service("google"))?;
     site.configure("security: {ca_provider: google-kms}")?;
     site.found(1, "")?;

@@ -131,7 +131,7 @@ fn session_and_mailbox_survive_a_killed_drained_stopped_and_cut_off_gateway() ->
 
 #[test]
 fn connection_survives_roaming_rebinding_a_small_mtu_loss_and_steps_of_the_clock() -> Result<()> {
-    needs!(Conntrack);
+    needs!(Conntrack, Nat);
     on_site(
         &[("CAXTON_REMOTE_HEARTBEAT_INTERVAL", "5s")],
         async |site| {
