@@ -75,6 +75,7 @@ mod timers;
 mod topics;
 mod upgrade;
 mod upgrade_kills;
+mod upgrade_runs;
 mod users;
 
 use anyhow::{Context as _, Result};

@@ -1,4 +1,4 @@
-//! From 0.1 to this version: a rolling upgrade stops at its first node, and a stopped cluster opens with all its data.
+//! From each release to this version: a rolling upgrade stops at its first node, and a stopped cluster opens with all its data.
 
 use std::{
     collections::BTreeMap,
@@ -8,21 +8,36 @@ use std::{
     time::UNIX_EPOCH,
 };
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail};
 use caxton_cluster::files::Membership;
-use caxton_cluster_tests::{CommandOutput, Home, clock::home_with_clock, polls};
+use caxton_cluster_tests::{CommandOutput, Home, NodeProcess, clock::home_with_clock, polls};
 use caxton_environment::Environment;
 use caxton_mesh::{Trust, quic_server};
 use quinn::rustls;
 
 use crate::node::{binary, shell::succeed};
 
-/// The home of a stopped `caxton dev up --nodes 3` of commit 53b059bf, without the members' addresses, and its backup;
-/// and a time shortly after its stop.
-const RELEASED: (&[u8], i64) = (
-    include_bytes!("../released/53b059bf.tar.zst"),
-    1_798_599_600,
-);
+/// The home of a stopped `caxton dev up --nodes 3`, without the members' addresses, and with its backup.
+struct Release {
+    /// The archive, and a time shortly after the stop.
+    home: (&'static [u8], i64),
+    dead_letter: &'static str,
+}
+
+const RELEASE_0_1: Release = Release {
+    home: (
+        include_bytes!("../released/53b059bf.tar.zst"),
+        1_798_599_600,
+    ),
+    dead_letter: "msg_01mb2da8s9e00b8aacb0e64zbp",
+};
+const RELEASE_0_2: Release = Release {
+    home: (
+        include_bytes!("../released/c7783399-cluster.tar.zst"),
+        1_799_118_600,
+    ),
+    dead_letter: "msg_01mbhwhchse00b94hjvk77w48h",
+};
 pub(super) const NODES: &str = ".local/share/caxton/dev";
 
 fn files(folder: &Path) -> Result<BTreeMap<PathBuf, Vec<u8>>> {
@@ -113,7 +128,7 @@ pub(super) fn home_from((archive, unix_s): (&[u8], i64)) -> Result<Option<Home>>
     Ok(Some(home))
 }
 
-fn run(home: &Home, command: &str) -> Result<CommandOutput> {
+pub(super) fn run(home: &Home, command: &str) -> Result<CommandOutput> {
     home.run(command.split(' ').chain(["--context", "dev"]))
 }
 
@@ -124,16 +139,18 @@ pub(super) fn prints(home: &Home, command: &str, text: &str) -> bool {
 
 /// Waits until it has.
 pub(super) fn expect(home: &Home, command: &str, text: &str) -> Result<()> {
-    let is_found = polls().any(|()| prints(home, command, text));
-    ensure!(
-        is_found,
-        "`{command}` lacks `{text}`: {:?}",
-        run(home, command)?
-    );
-    Ok(())
+    if polls().any(|()| prints(home, command, text)) {
+        return Ok(());
+    }
+    let ran = run(home, command)?;
+    bail!("`{command}` lacks `{text}`: {}{}", ran.text(), ran.stderr)
 }
 
-fn expect_released_agents(home: &Home) -> Result<()> {
+fn expect_released_agents(home: &Home, release: &Release) -> Result<()> {
+    let replay = format!(
+        "message dead-letters replay {} -o json",
+        release.dead_letter
+    );
     for (command, text) in [
         ("agent kv get tally tally/apples", "3"),
         ("agent kv get ledger tally/apples", "2"),
@@ -141,10 +158,15 @@ fn expect_released_agents(home: &Home) -> Result<()> {
         ("agent kv get tally tally/apples --tenant acme", "1"),
         ("agent kv get script greeting", "grüß dich"),
         ("agent show script -o json", "new-year"),
-        (
-            "message dead-letters list -o json",
-            "msg_01mb2da8s9e00b8aacb0e64zbp",
-        ),
+        ("agent timers list script", "far"),
+        ("agent subscriptions list --topic alerts", "script"),
+        ("agent show alice-laptop -o json", "engineering"),
+        ("tenant show acme --jq .quota.memory_bytes", "1073741824"),
+        ("message dead-letters list -o json", release.dead_letter),
+        // Its script traps until this key exists.
+        ("agent kv set script mended 1 -o json", "mended"),
+        (replay.as_str(), "\"kind\""),
+        ("agent kv get script replayed", "1"),
         ("operator list -o json", "night-shift"),
         ("policy list", "messages"),
         ("secret show crm -o json --jq .state", "current"),
@@ -157,17 +179,41 @@ fn expect_released_agents(home: &Home) -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn cluster_of_0_1_opens_with_all_its_data() -> Result<()> {
-    let Some(home) = home_from(RELEASED)? else {
-        return Ok(());
-    };
+/// Starts the three nodes of a released home, and waits until they are a healthy cluster.
+pub(super) fn start_cluster(home: &Home) -> Result<[NodeProcess; 3]> {
     let first = home.start_node(&[])?;
     let address = first.mesh_address()?;
     let start = |name: &str| home.start_node(&["--name", name, "--join", &address]);
-    let _others = [start("node-2")?, start("node-3")?];
-    expect(&home, "cluster status -o json --jq .state", "healthy")?;
-    expect_released_agents(&home)?;
+    let nodes = [first, start("node-2")?, start("node-3")?];
+    expect(home, "cluster status -o json --jq .state", "healthy")?;
+    Ok(nodes)
+}
+
+/// Replaces the three nodes of a released home by a new one, and restores this backup of the home into it.
+pub(super) fn restore(home: &Home, backup: &str) -> Result<NodeProcess> {
+    for node in ["node-1", "node-2", "node-3"] {
+        fs::remove_dir_all(home.path().join(NODES).join(node))?;
+    }
+    let node = home.start_node(&[])?;
+    let path = |name: &str| home.path().join(name).display().to_string();
+    let (backup, passphrase) = (path(backup), path("cluster.passphrase"));
+    home.run([
+        "restore",
+        &backup,
+        "--passphrase-file",
+        &passphrase,
+        "--anywhere",
+    ])?
+    .expect(0)?;
+    Ok(node)
+}
+
+fn check_cluster(release: &Release) -> Result<()> {
+    let Some(home) = home_from(release.home)? else {
+        return Ok(());
+    };
+    let _nodes = start_cluster(&home)?;
+    expect_released_agents(&home, release)?;
     let whoami = |key: &str| {
         let key = home.path().join(key).display().to_string();
         home.run(["whoami", "--context", "dev", "--api-key-file", &key])
@@ -183,24 +229,30 @@ fn cluster_of_0_1_opens_with_all_its_data() -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn backup_of_0_1_is_restored() -> Result<()> {
-    let Some(home) = home_from(RELEASED)? else {
+fn check_backup(release: &Release) -> Result<()> {
+    let Some(home) = home_from(release.home)? else {
         return Ok(());
     };
-    for node in ["node-1", "node-2", "node-3"] {
-        fs::remove_dir_all(home.path().join(NODES).join(node))?;
-    }
-    let _node = home.start_node(&[])?;
-    let path = |name: &str| home.path().join(name).display().to_string();
-    let (backup, passphrase) = (path("cluster.backup"), path("cluster.passphrase"));
-    home.run([
-        "restore",
-        &backup,
-        "--passphrase-file",
-        &passphrase,
-        "--anywhere",
-    ])?
-    .expect(0)?;
-    expect_released_agents(&home)
+    let _node = restore(&home, "cluster.backup")?;
+    expect_released_agents(&home, release)
+}
+
+#[test]
+fn cluster_of_0_1_opens_with_all_its_data() -> Result<()> {
+    check_cluster(&RELEASE_0_1)
+}
+
+#[test]
+fn backup_of_0_1_is_restored() -> Result<()> {
+    check_backup(&RELEASE_0_1)
+}
+
+#[test]
+fn cluster_of_0_2_opens_with_all_its_data() -> Result<()> {
+    check_cluster(&RELEASE_0_2)
+}
+
+#[test]
+fn backup_of_0_2_is_restored() -> Result<()> {
+    check_backup(&RELEASE_0_2)
 }

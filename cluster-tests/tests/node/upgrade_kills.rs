@@ -1,4 +1,4 @@
-//! The data of 0.1 opens whole, also if the first starts of this version are killed.
+//! The data of earlier releases opens whole, also if the first starts of this version are killed.
 
 use std::fs;
 
@@ -13,6 +13,12 @@ use crate::node::{
 
 /// The home of a stopped development node of commit 50082ae, with store format 4, and a time shortly after its stop.
 const SINGLE: (&[u8], i64) = (include_bytes!("../released/50082ae.tar.zst"), 1_797_552_600);
+
+/// The same of 0.2, commit c7783399.
+const SINGLE_0_2: (&[u8], i64) = (
+    include_bytes!("../released/c7783399-home.tar.zst"),
+    1_799_118_600,
+);
 
 /// Three nodes of commit 53b059bf that were killed one after the other, by `../released/kill-in-turn`.
 const KILLED: (&[u8], i64) = (
@@ -39,8 +45,30 @@ fn verify_files(home: &Home, node: &str) -> Result<()> {
 
 #[test]
 fn node_of_store_format_4_keeps_its_data_after_a_kill_during_its_first_start() -> Result<()> {
+    check_single(SINGLE, "revoked", &[])
+}
+
+#[test]
+fn node_of_0_2_keeps_its_data_after_a_kill_during_its_first_start() -> Result<()> {
+    check_single(
+        SINGLE_0_2,
+        "operator:admin",
+        &[
+            ("agent kv get script greeting", "grüß dich"),
+            ("agent timers list script", "far"),
+            ("agent subscriptions list --topic alerts", "script"),
+            (
+                "message dead-letters list -o json",
+                "msg_01mbhwh29ge00azepzbqfvec5q",
+            ),
+        ],
+    )
+}
+
+/// `whoami` is the answer to the home's API key. `more` has commands with their output, for data that only this home has.
+fn check_single(archive: (&[u8], i64), whoami: &str, more: &[(&str, &str)]) -> Result<()> {
     for flush in (1..FLUSHES_MAX).step_by(few_or_all(29, 5)) {
-        let Some(home) = home_from(SINGLE)? else {
+        let Some(home) = home_from(archive)? else {
             return Ok(());
         };
         let (home, killer) = Killer::install(home)?;
@@ -51,6 +79,9 @@ fn node_of_store_format_4_keeps_its_data_after_a_kill_during_its_first_start() -
             let node = home.start_node(&[])?;
             expect(&home, "agent list -o json --jq .items|length", "8")?;
             expect(&home, "agent show echo --tenant acme -o json", "running")?;
+            for (command, text) in more {
+                expect(&home, command, text)?;
+            }
             let denied = home.run(["agent", "start", "tally"])?;
             ensure!(
                 denied.stderr.contains("owners/checked-devices"),
@@ -64,8 +95,11 @@ fn node_of_store_format_4_keeps_its_data_after_a_kill_during_its_first_start() -
             let all = r#"2 {"add":1}/2 {"add":2}/2 {"add":3}/1 {"add":4}/2 {"add":5}"#;
             expect(&home, counts, &all.replace('/', "\n"))?;
             let key = home.path().join("laptop.key").display().to_string();
-            let refused = home.run(["whoami", "--api-key-file", &key])?;
-            ensure!(refused.stderr.contains("revoked"), "{refused:?}");
+            let answer = home.run(["whoami", "--api-key-file", &key])?;
+            ensure!(
+                (answer.text() + &answer.stderr).contains(whoami),
+                "{answer:?}"
+            );
             node.stop()?;
             verify_files(&home, "node-1")
         };

@@ -147,14 +147,14 @@ impl Server {
     }
 }
 
-fn response(status: u16, headers: &str, body: &str) -> String {
+pub(crate) fn response(status: u16, headers: &str, body: &str) -> String {
     format!(
         "HTTP/1.1 {status} -\r\nconnection: close\r\ncontent-length: {}\r\n{headers}\r\n{body}",
         body.len()
     )
 }
 
-fn document(status: u16, document: &Value) -> String {
+pub(crate) fn document(status: u16, document: &Value) -> String {
     response(
         status,
         "content-type: application/json\r\n",
@@ -162,17 +162,22 @@ fn document(status: u16, document: &Value) -> String {
     )
 }
 
-async fn serve(mut stream: BufReader<TcpStream>, state: watch::Sender<State>) -> Result<()> {
+pub(crate) async fn receive(stream: &mut BufReader<TcpStream>) -> Result<Received> {
     let mut request = Received {
         head: String::new(),
         body: String::new(),
     };
     while stream.read_line(&mut request.head).await? > "\r\n".len() {}
     let length = request.header("content-length").parse().unwrap_or(0);
-    (&mut stream)
+    stream
         .take(length)
         .read_to_string(&mut request.body)
         .await?;
+    Ok(request)
+}
+
+async fn serve(mut stream: BufReader<TcpStream>, state: watch::Sender<State>) -> Result<()> {
+    let request = receive(&mut stream).await?;
     let (mut is_held, mut refusal) = (false, None);
     state.send_modify(|state| {
         if !request.key().is_empty() {
