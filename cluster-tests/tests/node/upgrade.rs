@@ -53,8 +53,8 @@ fn files(folder: &Path) -> Result<BTreeMap<PathBuf, Vec<u8>>> {
     Ok(found)
 }
 
-/// Answers handshakes as a member of 0.1 does, with the certificate in `data`.
-fn member_of_0_1(data: &Path, address: &str) -> Result<quinn::Endpoint> {
+/// Answers handshakes as a member with these protocols does, with the certificate in `data`.
+fn earlier_member(data: &Path, address: &str, protocols: &[&str]) -> Result<quinn::Endpoint> {
     let membership = Membership::read(data, Environment::new().now())?.context("no member")?;
     let trust = Arc::new(Trust::new(membership.state.bundle.mesh_roots().to_vec()));
     let (profile, _refusal) = membership.credentials()?.answering(&trust);
@@ -67,13 +67,25 @@ fn member_of_0_1(data: &Path, address: &str) -> Result<quinn::Endpoint> {
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .with_no_client_auth()
         .with_cert_resolver(profile.cert_resolver);
-    tls.alpn_protocols = vec![b"caxton-mesh/1".to_vec(), b"caxton-join/1".to_vec()];
+    tls.alpn_protocols = protocols
+        .iter()
+        .map(|name| name.as_bytes().to_vec())
+        .collect();
     let config = quinn::ServerConfig::with_crypto(Arc::new(quic_server(tls)));
     Ok(quinn::Endpoint::server(config, address.parse()?)?)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_exits_with_unchanged_data_while_a_member_runs_0_1() -> Result<()> {
+    check_refusal("0.1", &["caxton-mesh/1", "caxton-join/1"])
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_exits_with_unchanged_data_while_a_member_runs_0_2() -> Result<()> {
+    check_refusal("0.2", &["caxton-mesh/1", "caxton-join/2", "caxton-join/1"])
+}
+
+fn check_refusal(release: &str, protocols: &[&str]) -> Result<()> {
     let home = Home::new(binary())?;
     let first = home.start_node(&[])?;
     let address = first.mesh_address()?;
@@ -84,10 +96,13 @@ async fn node_exits_with_unchanged_data_while_a_member_runs_0_1() -> Result<()> 
     )?;
     first.stop()?;
     let data = home.path().join(NODES).join("node-2");
-    fs::remove_file(data.join("version"))?;
+    match release {
+        "0.1" => fs::remove_file(data.join("version"))?,
+        _ => fs::write(data.join("version"), format!("{release}\n"))?,
+    }
     let before = files(&data)?;
 
-    let old = member_of_0_1(&home.path().join(NODES).join("node-1"), &address)?;
+    let old = earlier_member(&home.path().join(NODES).join("node-1"), &address, protocols)?;
     let (endpoint, tasks) = (old.clone(), tokio::runtime::Handle::current());
     tasks.spawn(async move {
         let mut connections = Vec::new();
@@ -99,7 +114,7 @@ async fn node_exits_with_unchanged_data_while_a_member_runs_0_1() -> Result<()> 
     let start = |more: &[&str]| home.start_node(&[&elsewhere, more].concat());
     let refused = start(&["--name", "node-2"]).unwrap_err().to_string();
     assert!(
-        refused.contains(&format!("Caxton 0.1 runs at {address}")),
+        refused.contains(&format!("{address} runs Caxton {release}")),
         "{refused}"
     );
     assert!(files(&data)? == before, "the data folder has changed");
@@ -111,7 +126,7 @@ async fn node_exits_with_unchanged_data_while_a_member_runs_0_1() -> Result<()> 
 
     old.close(0_u8.into(), b"");
     start(&["--name", "node-2"])?;
-    assert!(data.join("version").exists());
+    assert_eq!(fs::read_to_string(data.join("version"))?, "0.3\n");
     Ok(())
 }
 

@@ -37,8 +37,6 @@ pub const CA_FACT: &str = "ca";
 pub const DRAIN_FACT: &str = "draining";
 /// Fact with the mark of a node's cluster state.
 pub(super) const STATE_FACT: &str = "state";
-/// Fact with the rule for later versions that a node follows (docs/internals/formats/wire.md, section 4).
-const PROTOCOL: (&str, &str) = ("protocol", "3");
 /// How often a node updates its facts.
 const PUBLISH_EVERY: Duration = Duration::from_secs(1);
 /// Delay before a state that could not be fetched or was refused is fetched from the same member again.
@@ -348,7 +346,6 @@ fn facts(context: &MemberContext) -> Facts {
     let load = load.split_whitespace().next().unwrap_or("0").to_owned();
     let mut facts = Facts::from([
         ("version".to_owned(), env!("CARGO_PKG_VERSION").to_owned()),
-        (PROTOCOL.0.to_owned(), PROTOCOL.1.to_owned()),
         (
             "api".to_owned(),
             cluster.reachable(context.api_address).to_string(),

@@ -1,5 +1,6 @@
-//! The first start of this version on a data folder. Nodes of 0.1 and 0.2 do not work in one cluster, and a folder that
-//! 0.2 has opened is closed to 0.1. So a rolling upgrade must stop at its first node, before that node changes anything.
+//! The first start of this version on a data folder. Releases with different cluster versions do not work in one cluster,
+//! and a converted folder is closed to earlier releases. So a rolling upgrade must stop at its first node, before that node
+//! changes anything.
 //!
 //! # Migrations
 //!
@@ -26,7 +27,7 @@ use std::{fs, net::SocketAddr, path::Path, time::SystemTime};
 use caxton_config::Config;
 use caxton_environment::key_files::IdentityError;
 use caxton_files::durable;
-use caxton_mesh::{join::earlier_members, root_hash};
+use caxton_mesh::{RELEASE, join::earlier_members, root_hash};
 
 use super::{addresses, files};
 
@@ -36,19 +37,18 @@ pub(crate) mod store_rows;
 pub use access::former_access;
 pub use store_rows::clear_roster;
 
-/// Exists in a folder that this version has used. Later starts do not wait for members that are down.
+/// Names the last cluster version that has used a folder, by its first release. Later starts do not wait for members that are down.
 const FILE: &str = "version";
-const VERSION: &str = "0.2";
 
 /// The node must not start.
 #[derive(Debug, thiserror::Error)]
 pub enum UpgradeError {
     /// The data folder is unchanged.
     #[error(
-        "Caxton 0.1 runs at {}, and does not work in one cluster with {VERSION}. Stop all nodes, then start them with {VERSION}; or start this node with 0.1 again: its data is unchanged",
-        .0.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+        "{}, which does not work in one cluster with {RELEASE}. Stop all nodes, then start them with {RELEASE}; or start this node with its earlier release again: its data is unchanged",
+        .0.iter().map(|(address, release)| format!("{address} runs {release}")).collect::<Vec<_>>().join(", ")
     )]
-    EarlierMembers(Vec<SocketAddr>),
+    EarlierMembers(Vec<(SocketAddr, String)>),
     /// A file cannot be read.
     #[error(transparent)]
     File(#[from] IdentityError),
@@ -56,13 +56,13 @@ pub enum UpgradeError {
 
 /// Whether this version has used the folder.
 pub fn is_done(data: &Path) -> bool {
-    fs::read_to_string(data.join(FILE)).is_ok_and(|text| text.trim() == VERSION)
+    fs::read_to_string(data.join(FILE)).is_ok_and(|text| text.trim() == RELEASE)
 }
 
 /// Asks all known members for their version. Nothing is written. An encrypted folder must be unlocked.
 ///
 /// # Errors
-/// A member runs 0.1.
+/// A member has an earlier cluster version.
 pub async fn check(config: &Config, data: &Path, now: SystemTime) -> Result<(), UpgradeError> {
     let Some(held) = files::read_state(data, now)? else {
         return Ok(());
@@ -83,6 +83,6 @@ pub async fn check(config: &Config, data: &Path, now: SystemTime) -> Result<(), 
 pub fn record(data: &Path) {
     if !is_done(data) {
         let _checked_again =
-            durable::write(&data.join(FILE), format!("{VERSION}\n").as_bytes(), 0o644);
+            durable::write(&data.join(FILE), format!("{RELEASE}\n").as_bytes(), 0o644);
     }
 }

@@ -27,7 +27,7 @@ use crate::{
             REQUEST_BYTES_MAX, Reply, Request, decode, encode, framed, length,
         },
         hybrid,
-        tls::{self, ALPN_JOIN, ALPN_MESH, CertificateFinding, Expected, Own},
+        tls::{self, ALPN_MESH, CertificateFinding, Expected, Own},
     },
 };
 
@@ -206,7 +206,8 @@ pub(crate) fn client_hello(bytes: &[u8]) -> bool {
     let protocol = server.alpn_protocol();
     assert!(
         protocol
-            .is_none_or(|protocol| [ALPN_MESH, ALPN_JOIN, tls::ALPN_JOIN_0_1].contains(&protocol)),
+            .is_none_or(|protocol| protocol == ALPN_MESH
+                || tls::join_protocols().any(|join| join == protocol)),
         "{protocol:?}"
     );
     true

@@ -64,6 +64,7 @@ pub use transport::{
     tls::{CertificateFinding, Credentials, CredentialsError, provider, quic_client, quic_server},
 };
 pub use trust::Trust;
+pub use version::RELEASE;
 pub use watch::{Direction, Watch};
 
 /// A node's name, as its certificate has it.

@@ -30,9 +30,8 @@ const LOST_AFTER: Duration = Duration::from_secs(300);
 const ANSWER_VALID: Duration = Duration::from_secs(5);
 /// How long that of any other node is valid, which is asked again when it is invited: there can be a thousand.
 const OTHER_ANSWER_VALID: Duration = Duration::from_secs(600);
-/// The fact with a member's protocol, and the first one with the control group.
-const PROTOCOL: &str = "protocol";
-const PROTOCOL_WITH_GROUP: u32 = 3;
+/// The fact with a member's release, which it publishes with all its other facts.
+const VERSION_FACT: &str = "version";
 
 /// What the leader remembers of other members between two checks.
 #[derive(Debug, Default)]
@@ -67,12 +66,7 @@ impl Described {
 
 /// Whether a member has published its facts. One that starts has only those of the mesh at first.
 fn is_current(facts: &Facts) -> bool {
-    let protocol = facts.get(PROTOCOL);
-    protocol.is_some_and(|number| {
-        number
-            .parse()
-            .is_ok_and(|number: u32| number >= PROTOCOL_WITH_GROUP)
-    })
+    facts.contains_key(VERSION_FACT)
 }
 
 const fn is_live(member: &Member) -> bool {

@@ -195,7 +195,7 @@ impl Cluster {
             is_connected: true,
             is_gossip_stale: false,
             is_relayed: false,
-            facts: [("protocol".to_owned(), "3".to_owned())].into(),
+            facts: [("version".to_owned(), "0.3.0".to_owned())].into(),
         };
         let members = nodes.keys().map(member).collect();
         drop((nodes, cut));

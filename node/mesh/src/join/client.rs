@@ -23,6 +23,7 @@ use crate::{
         tls::{self, CertificateFinding, Expected},
     },
     trust::Trust,
+    version::{self, RELEASE},
 };
 
 /// From the first packet to the answer of a request for the cluster state.
@@ -53,9 +54,14 @@ pub enum JoinError {
     },
     /// The member runs a release that does not work with this one. Nothing was sent.
     #[error(
-        "{0} runs Caxton 0.1, which does not work in one cluster with this version: upgrade the cluster first"
+        "{address} runs {release}, which does not work in one cluster with {RELEASE}: upgrade the cluster first"
     )]
-    EarlierVersion(SocketAddr),
+    EarlierVersion {
+        /// The address that answered.
+        address: SocketAddr,
+        /// Its release, such as `Caxton 0.2`.
+        release: String,
+    },
     /// The cluster refused the request.
     #[error("{address} refused: {reason}")]
     Refused {
@@ -262,20 +268,31 @@ async fn reach(
                 }),
                 None => AskError::Silent(error.to_string().into()),
             })?;
-    if tls::protocol(&connection).as_deref() == Some(tls::ALPN_JOIN_0_1) {
+    let offered =
+        tls::protocol(&connection).and_then(|protocol| version::of_join_protocol(&protocol));
+    if let Some(earlier) = offered.filter(|offered| version::check(*offered).is_err()) {
         connection.close(VarInt::from_u32(0), b"");
-        return Err(AskError::Final(JoinError::EarlierVersion(address)));
+        let release = version::release(earlier);
+        return Err(AskError::Final(JoinError::EarlierVersion {
+            address,
+            release,
+        }));
     }
     Ok(connection)
 }
 
-/// The addresses among `seeds` at which a member runs Caxton 0.1. Its chain must be under one of `roots`. Addresses that
-/// do not answer delay the result by seconds.
-pub async fn earlier_members(seeds: &[SocketAddr], roots: &[[u8; 32]]) -> Vec<SocketAddr> {
+/// The addresses among `seeds` at which a member has an earlier cluster version, each with its release. Its chain must be
+/// under one of `roots`. Addresses that do not answer delay the result by seconds.
+pub async fn earlier_members(
+    seeds: &[SocketAddr],
+    roots: &[[u8; 32]],
+) -> Vec<(SocketAddr, String)> {
     let ask = async |seed: SocketAddr| {
         for root in roots {
             match timeout(REFRESH_TIMEOUT, reach(seed, None, *root)).await {
-                Ok(Err(AskError::Final(JoinError::EarlierVersion(_)))) => return Some(seed),
+                Ok(Err(AskError::Final(JoinError::EarlierVersion { release, .. }))) => {
+                    return Some((seed, release));
+                }
                 Ok(Err(AskError::Final(_other_root))) => {}
                 Ok(Ok(_) | Err(AskError::Silent(_))) | Err(_) => break,
             }

@@ -23,7 +23,7 @@ use super::{
     refusal::{Refusal, shown},
     serve, settings,
     table::Table,
-    tls::{self, ALPN_JOIN, ALPN_JOIN_0_1, ALPN_MESH, CertificateFinding, Own},
+    tls::{self, ALPN_JOIN, ALPN_MESH, CertificateFinding, Own},
 };
 use crate::{
     Credentials, PeerName, Service,
@@ -32,6 +32,7 @@ use crate::{
     join::JoinHandler,
     lane::registry::Registry,
     trust::Trust,
+    version,
     vitals::Vitals,
     watch::{Direction, Watch},
 };
@@ -289,12 +290,18 @@ impl Net {
                 };
                 crate::join::receive(&connection, join_handler.as_ref(), &self.watch).await;
             }
-            (Some(ALPN_JOIN_0_1), _) => {
-                let refusal = Refusal::Version { version: 1 };
-                self.refused(Direction::In, address, None, &refusal);
-                close(&connection, &refusal);
-            }
-            (Some(_) | None, _) => connection.close(VarInt::from_u32(0x01), b"unknown protocol"),
+            (other, _) => match other
+                .and_then(version::of_join_protocol)
+                .map(version::check)
+            {
+                Some(Err(refusal)) => {
+                    self.refused(Direction::In, address, None, &refusal);
+                    close(&connection, &refusal);
+                }
+                Some(Ok(())) | None => {
+                    connection.close(VarInt::from_u32(0x01), b"unknown protocol")
+                }
+            },
         }
     }
 

@@ -4,7 +4,10 @@ use std::{net::SocketAddr, sync::Arc};
 
 use caxton_pki::{Role, VerifyChainError};
 
-use crate::{PeerName, version::remedy};
+use crate::{
+    PeerName,
+    version::{RELEASE, release},
+};
 
 /// Why a peer was refused. The peer is at fault, or an attacker on the network.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -39,8 +42,8 @@ pub enum Refusal {
     /// It is of a cluster with the same root but another id.
     #[error("the nodes belong to different clusters")]
     WrongCluster,
-    /// Its version of the protocol is not supported.
-    #[error("unsupported version {version} of the mesh protocol{}", remedy(*version))]
+    /// It has another cluster version.
+    #[error("{} does not work in one cluster with {RELEASE}: stop all nodes, then start them with the same release", release(*version))]
     Version {
         /// Its version.
         version: u16,

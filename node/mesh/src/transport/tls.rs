@@ -39,7 +39,7 @@ pub use credentials::{Credentials, CredentialsError};
 pub use verifier::CertificateFinding;
 pub(crate) use verifier::Expected;
 
-pub(crate) use crate::version::{ALPN_JOIN, ALPN_JOIN_0_1};
+pub(crate) use crate::version::{ALPN_JOIN, join_protocols};
 
 /// Between members.
 pub(crate) const ALPN_MESH: &[u8] = b"caxton-mesh/1";
@@ -104,9 +104,10 @@ fn server_with(
         .expect("the profile has a suite and groups for TLS 1.3")
         .with_client_cert_verifier(Arc::new(verifier))
         .with_cert_resolver(Arc::new(resolver));
-    config.alpn_protocols = [ALPN_MESH, ALPN_JOIN, ALPN_JOIN_0_1]
+    config.alpn_protocols = std::iter::once(ALPN_MESH)
+        .chain(join_protocols())
         .map(<[u8]>::to_vec)
-        .into();
+        .collect();
     // Prefers the mesh protocol when a peer offers both.
     config.ignore_client_order = true;
     config.send_tls13_tickets = 0;
@@ -162,7 +163,7 @@ fn client_with(
     };
     config.alpn_protocols = match own {
         Some(_) => vec![ALPN_MESH.to_vec()],
-        None => vec![ALPN_JOIN.to_vec(), ALPN_JOIN_0_1.to_vec()],
+        None => join_protocols().map(<[u8]>::to_vec).collect(),
     };
     config.kx_selector = &FirstGroup;
     config.resumption = Resumption::disabled();

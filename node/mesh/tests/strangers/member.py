@@ -153,7 +153,7 @@ def framed(contents):
 def hello(own_port):
     cluster = hashlib.sha256(b"caxton mesh cluster 1\0strangers").digest()
     address = b"\0" + socket.inet_aton("127.0.0.1") + varint(own_port)
-    return varint(2) + cluster + varint(1) + secrets.token_bytes(16) + address
+    return varint(3) + cluster + varint(1) + secrets.token_bytes(16) + address
 
 
 PING, ALIVE, WELCOME = b"\0\0", b"\0\x01\0", b"\0"

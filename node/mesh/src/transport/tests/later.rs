@@ -1,5 +1,5 @@
-//! A peer of a later version, made by hand: it adds fields, requests and streams that this version does not know. It is
-//! served as far as both understand each other, and loses no connection over the rest.
+//! A peer of a later release, made by hand: it adds fields, requests and streams that this one does not know. With the same
+//! cluster version it is served as far as both understand each other, and loses no connection over the rest.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::{
     },
 };
 
-/// A value with fields that a later version has added at its end.
+/// A value with fields that a later release has added at its end.
 fn with_more(value: &impl Serialize) -> Vec<u8> {
     [encode(value), encode(&("a later field", 7_u64))].concat()
 }
@@ -29,21 +29,19 @@ async fn ask(connection: &Connection, request: &[u8]) -> Reply {
 }
 
 #[tokio::test]
-async fn peer_of_a_later_version_is_accepted_and_stays_connected() {
+async fn peer_of_a_later_release_is_accepted_and_stays_connected() {
     let ca = Ca::new();
     let a = node(ca.credentials("a"), ca.trust(), hello(1));
     let later = Stranger::new(ca.papers("b"));
     let connection = later.dial(a.address()).await.unwrap();
     let (mut send, mut receive) = connection.open_bi().await.unwrap();
-    let mut greeting = hello(1);
-    greeting.version += 1;
-    let greeting = framed(&with_more(&greeting));
+    let greeting = framed(&with_more(&hello(1)));
     send.write_all(&[&[StreamKind::Hello.byte()][..], &greeting].concat())
         .await
         .unwrap();
     send.finish().unwrap();
     let reply = read(&mut receive, REPLY_BYTES_MAX).await.unwrap();
-    assert!(matches!(reply, HelloReply::Welcome(hello) if hello.version == 2));
+    assert!(matches!(reply, HelloReply::Welcome(hello) if hello.version == 3));
 
     let ping = Request::Ping { suspected: None };
     let alive = ask(&connection, &with_more(&ping)).await;
@@ -74,17 +72,36 @@ async fn peer_of_a_later_version_is_accepted_and_stays_connected() {
 }
 
 #[tokio::test]
-async fn node_connects_to_a_peer_of_a_later_version() {
+async fn node_connects_to_a_peer_of_a_later_release() {
     let ca = Ca::new();
     let a = node(ca.credentials("a"), ca.trust(), hello(1));
     let later = Stranger::new(ca.papers("b"));
     let mut greeting = hello(1);
-    greeting.version += 1;
     greeting.advertise = later.address();
     let welcome = framed(&with_more(&HelloReply::Welcome(greeting)));
     let dialled = a.net.dial(later.address(), member("b"));
     let (dialled, _connection) = tokio::join!(dialled, later.answer(&welcome));
     assert_eq!(&*dialled.unwrap().name, "b");
+}
+
+/// A node of 0.2 welcomes every later version, so the node that dials must refuse it.
+#[tokio::test]
+async fn welcome_with_another_cluster_version_is_refused() {
+    for (version, text) in [
+        (2, "Caxton 0.2 does not work"),
+        (4, "cluster version 4 does not work"),
+    ] {
+        let ca = Ca::new();
+        let a = node(ca.credentials("a"), ca.trust(), hello(1));
+        let other = Stranger::new(ca.papers("b"));
+        let mut greeting = hello(1);
+        (greeting.version, greeting.advertise) = (version, other.address());
+        let welcome = framed(&encode(&HelloReply::Welcome(greeting)));
+        let dialled = a.net.dial(other.address(), member("b"));
+        let (dialled, _connection) = tokio::join!(dialled, other.answer(&welcome));
+        let refused = dialled.map(drop).unwrap_err().to_string();
+        assert!(refused.contains(text), "{refused}");
+    }
 }
 
 #[tokio::test]

@@ -97,8 +97,8 @@ async fn greetings_with_false_claims_are_rejected() {
     let c = node(ca.credentials("c"), ca.trust(), hello(1));
     dial(&a, &c, member("c")).await.unwrap();
     let cases = [
-        ("b", 0x14, "unsupported version 0 of the mesh protocol", {
-            let version = 0;
+        ("b", 0x14, "Caxton 0.2 does not work in one cluster", {
+            let version = 2;
             Hello {
                 version,
                 ..hello(1)

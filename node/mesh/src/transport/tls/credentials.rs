@@ -20,8 +20,8 @@ use rustls::{
     sign::CertifiedKey,
 };
 
-use super::{ALPN_JOIN, ALPN_JOIN_0_1};
 use crate::trust::Trust;
+use crate::version::of_join_protocol;
 
 /// A chain and a key do not form credentials.
 #[derive(Debug, thiserror::Error)]
@@ -166,7 +166,7 @@ impl ResolvesServerCert for WithRoot {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let own = Arc::clone(&self.own.current.load().certified);
         let joins = hello.alpn().is_some_and(|mut protocols| {
-            protocols.any(|protocol| [ALPN_JOIN, ALPN_JOIN_0_1].contains(&protocol))
+            protocols.any(|protocol| of_join_protocol(protocol).is_some())
         });
         if !joins {
             return Some(own);
