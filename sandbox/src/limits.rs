@@ -229,8 +229,8 @@ limits! {
     /// Bytes of the agent's HTTP requests and responses in one day (UTC).
     external_bytes_per_day: u64 = 1024 * MIB, KIB => 1 << 49, "bytes",
         "traffic of the cluster";
-    /// Size of the journal of one run; 0 for no journal. With a journal, other limits have higher defaults.
-    journal_bytes: usize = 0, 0 => 64 * MIB, "bytes",
+    /// Size of the journal of one run; 0 for no journal. If a size is given, other limits have higher defaults.
+    journal_bytes: usize = 32 * MIB, 0 => 64 * MIB, "bytes",
         "a new instance for each durable message, a commit for each call, and space in the store until the run ends";
     /// How often the node repeats a call of a model that is busy, cannot be reached or answers with 5xx.
     model_retries: u64 = 0, 0 => 20, "retries",
@@ -238,18 +238,18 @@ limits! {
     /// The same for HTTP requests and tools, whose effect may then be repeated.
     call_retries: u64 = 0, 0 => 20, "retries",
         "requests to the server, within `wait`";
-    /// Calls of one run, with those of the agents that it asks.
-    run_calls: u64 = UNLIMITED, 1 => UNLIMITED, "calls",
+    /// Calls of one run. A value that is given also covers the agents that the run asks.
+    run_calls: u64 = 1_000, 1 => UNLIMITED, "calls",
         "requests that one message can cause";
-    /// Tokens of models in one run, with those of the agents that it asks.
-    run_tokens: u64 = UNLIMITED, 1 => UNLIMITED, "tokens",
+    /// Tokens of models in one run. A value that is given also covers the agents that the run asks.
+    run_tokens: u64 = 10_000_000, 1 => UNLIMITED, "tokens",
         "the provider's charge for one message";
     /// Time after which the node cancels a run.
     run_time: Duration = 366 * DAY_MS, 1 => 3_660 * DAY_MS, "ms",
         "how long a run can block its agent or entity, and keep its journal and its version";
 }
 
-/// The defaults of a program with a journal. They fit a chat with a history of some megabytes in one key, and an answer of 32,000
+/// The defaults of a program that is given a size for its journal. They fit a chat with a history of some megabytes in one key, and an answer of 32,000
 /// tokens at 40 a second.
 const DEFAULTS_WITH_JOURNAL: &[(&str, u64)] = &[
     ("wall", 60_000),
@@ -309,7 +309,7 @@ impl Limits {
             limits.put(name, value);
             given.push(name);
         }
-        if limits.has_journal() {
+        if given.contains(&"journal_bytes") && limits.has_journal() {
             limits.raise_defaults(&given);
         }
         for (smaller, larger) in ORDER {
@@ -382,6 +382,13 @@ mod tests {
         for info in LIMITS {
             assert!(!info.price.is_empty() && info.min <= info.max, "{info:?}");
         }
+    }
+
+    #[test]
+    fn default_journal_raises_no_limit() {
+        let limits = Limits::checked([]).unwrap();
+        assert!(limits.has_journal());
+        assert_eq!(limits, Limits::default());
     }
 
     #[test]

@@ -47,6 +47,9 @@ fn repeat(times: u32, body: &str) -> String {
     )
 }
 
+/// With a journal the host decides the time, and the clock of the test's host stands still.
+const SYSTEM_CLOCK: (&str, u64) = ("journal_bytes", 0);
+
 fn limits(changed: &[(&str, u64)]) -> Limits {
     Limits::checked(changed.iter().copied()).unwrap()
 }
@@ -91,7 +94,7 @@ async fn program_reads_the_date_and_can_sleep_within_its_wall_limit() {
         (call $block (call $after (i64.const 20000000)))
         (if (i64.lt_u (i64.sub (call $now) (i64.load (i32.const 280))) (i64.const 19000000)) (then unreachable))
         (i32.const 16)";
-    let (delivered, _) = deliver(&guest("", body), Limits::default()).await;
+    let (delivered, _) = deliver(&guest("", body), limits(&[SYSTEM_CLOCK])).await;
     assert!(delivered.result.is_ok(), "{:?}", delivered.result);
     assert!(delivered.usage.wall >= Duration::from_millis(20));
     assert!(delivered.usage.cpu < Duration::from_millis(20));
@@ -346,7 +349,7 @@ async fn pollables_are_as_coarse_as_the_clocks() {
         (loop $wait (br_if $wait (i32.eqz (call $ready (local.get $i)))))
         (if (i64.eq (call $now) (i64.load (i32.const 280))) (then unreachable))
         (i32.const 16)";
-    let (delivered, _) = deliver(&guest("", body), Limits::default()).await;
+    let (delivered, _) = deliver(&guest("", body), limits(&[SYSTEM_CLOCK])).await;
     assert!(delivered.result.is_ok(), "{:?}", delivered.result);
 }
 
@@ -414,7 +417,7 @@ async fn sleep_after_a_long_calculation_works_on_the_slow_lane() {
         (loop $busy (br_if $busy
           (i64.lt_u (i64.sub (call $now) (i64.load (i32.const 280))) (i64.const 5000000))))
         (call $block (call $after (i64.const 1000000))) (i32.const 16)";
-    let many = limits(&[("host_calls", 1_000_000)]);
+    let many = limits(&[("host_calls", 1_000_000), SYSTEM_CLOCK]);
     let (delivered, _) = deliver(&guest("", body), many).await;
     assert!(delivered.result.is_ok(), "{:?}", delivered.result);
 }

@@ -199,6 +199,9 @@ pub struct Version {
     /// What it tells its callers about itself.
     #[serde(skip)]
     pub card: Card,
+    /// `false` if Caxton 0.1 or 0.2 has deployed it. It then keeps their default limits: no journal, and no budget for a run.
+    #[serde(skip)]
+    pub has_current_defaults: bool,
 }
 
 /// What an agent tells its callers about itself. It has no effect on the messages that it accepts.

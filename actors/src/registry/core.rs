@@ -310,6 +310,7 @@ impl Deployment {
             state_format: StateFormat::default(),
             is_rejected: false,
             card: self.card.clone(),
+            has_current_defaults: true,
         }
     }
 }

@@ -317,6 +317,7 @@ impl Runner {
                 state_format: StateFormat::default(),
                 is_rejected: false,
                 card: Card::default(),
+                has_current_defaults: true,
             });
         let sibling = record
             .is_sharded

@@ -116,10 +116,10 @@ pub struct SettingFlags {
     /// entities. `never` applies only to the agent
     #[arg(long, value_name = "DURATION", value_parser = SettingFlags::parse_idle_ms, help_heading = "Program")]
     pub idle_after: Option<u64>,
-    /// Store the results of HTTP, model and tool calls of durable messages, so that no finished call is made again; raises default limits
+    /// Raise the default limits for long runs with large values; also undoes --no-journal
     #[arg(long, help_heading = "Program")]
     pub journal: bool,
-    /// Store no results of such calls
+    /// Store no results of HTTP, model and tool calls, so that a finished call is made again after a crash
     #[arg(long, conflicts_with = "journal", help_heading = "Program")]
     pub no_journal: bool,
     /// Serve entities, TENANT/AGENT/ID: each exists from its first message, with its own keys, mailbox and timers

@@ -425,6 +425,8 @@ async fn deployments(client: &Client) -> Result<Deployments, CliError> {
 async fn deploy_and_ask(client: &Client, name: &str) -> Result<Deployed, CliError> {
     let deployment = Deployment {
         program: "demo:echo".to_owned(),
+        // The cost of a journal is measured separately.
+        limits: [("journal_bytes".to_owned(), 0)].into(),
         ..Deployment::default()
     };
     let agent = address(DEFAULT_TENANT, name)?;

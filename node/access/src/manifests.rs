@@ -285,6 +285,7 @@ mod tests {
             token: Vec::new(),
             manifest: Vec::new(),
             is_rejected: false,
+            has_current_defaults: true,
             state_format: caxton_actors::ports::StateFormat::default(),
             triggers: caxton_capabilities::Triggers::default(),
             entities: None,

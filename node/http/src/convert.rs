@@ -126,7 +126,6 @@ fn local_agent(app: &App, record: &AgentRecord) -> types::Agent {
         let in_shard = |shard: Shard| ledger.waiting_in_shard(shard.id(record.id)).ok();
         waiting += Shard::all().filter_map(in_shard).sum::<u64>();
     }
-    let nothing = BTreeMap::new();
     let trust = app.tree.trust.now();
     let suspended = trust
         .snapshot()
@@ -166,9 +165,7 @@ fn local_agent(app: &App, record: &AgentRecord) -> types::Agent {
         protocols: version
             .map(|version| words(&version.protocols))
             .unwrap_or_default(),
-        limits: app
-            .wasm
-            .effective_limits(version.map_or(&nothing, |version| &version.limits)),
+        limits: version.map_or_else(BTreeMap::new, |version| app.wasm.limits_in_force(version)),
         versions: Vec::new(),
         settings: None,
         outcome: None,

@@ -30,7 +30,7 @@ pub(crate) use self::tasks::is_trial;
 use crate::{
     authority::SenderAuthority,
     calls::Requests,
-    external::{CallEffects, OpenCalls, RunBudget, Work},
+    external::{CallEffects, OpenCalls, RunBudget, SharedLimits, Work},
     host::ProgramHost,
     messages::{invalid, topic},
     triggers::{Timers, TriggerChanges},
@@ -56,6 +56,7 @@ pub(crate) struct AgentHost {
     pub(crate) run: Option<Arc<Run>>,
     is_remote: bool,
     pub(crate) limits: Arc<Limits>,
+    shared_limits: SharedLimits,
     pub(crate) requests: Arc<Requests>,
     effects: Mutex<Effects>,
 }
@@ -237,6 +238,10 @@ impl AgentHost {
                 Arc::clone(&node.environment),
             ),
             address,
+            shared_limits: SharedLimits {
+                calls: node.wasm.is_set(&order.version, "run_calls"),
+                tokens: node.wasm.is_set(&order.version, "run_tokens"),
+            },
             node,
             noted: Arc::default(),
             has_met_stopped: AtomicBool::new(false),

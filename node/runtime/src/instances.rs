@@ -61,7 +61,7 @@ impl InstanceSlot for Reserved {
 
 impl ProgramHost {
     pub(crate) fn limits_of(&self, version: &Version) -> Result<Limits, ProgramFailure> {
-        let limits = self.wasm.check_limits(&version.limits);
+        let limits = self.wasm.check_limits(&self.wasm.own_limits(version));
         limits.map_err(|error| ProgramFailure::lasting("limits", error.to_string()))
     }
 

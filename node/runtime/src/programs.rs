@@ -1,6 +1,7 @@
 //! Programs on this node: stored by hash, compiled once, loaded when an agent needs them.
 
 use std::{
+    borrow::Cow,
     collections::{BTreeMap, HashMap, HashSet},
     fmt,
     sync::{Arc, Mutex, PoisonError},
@@ -8,10 +9,10 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use caxton_actors::ports::Digest;
+use caxton_actors::ports::{Digest, Version};
 use caxton_sandbox::{
-    Capacity, CompileError, Compiler, Engine, LIMITS, LimitError, Limits, LoadError, Workers,
-    WorkersConfig,
+    Capacity, CompileError, Compiler, Engine, LIMITS, LimitError, Limits, LoadError, UNLIMITED,
+    Workers, WorkersConfig,
 };
 use caxton_store::{ProgramError, Store};
 use futures_util::future::OptionFuture;
@@ -26,6 +27,14 @@ use crate::{
 
 /// Loaded programs in the cache; loading one again takes less than 2 ms.
 const LOADED_MAX: usize = 512;
+
+/// The defaults of Caxton 0.1 and 0.2 that differ from the current ones. Their versions keep them, because a program may rely on its
+/// memory between durable messages, and a waiting run on its budget.
+const FORMER_DEFAULTS: [(&str, u64); 3] = [
+    ("journal_bytes", 0),
+    ("run_calls", UNLIMITED),
+    ("run_tokens", UNLIMITED),
+];
 
 /// A program was not accepted and not stored.
 #[derive(Debug, thiserror::Error)]
@@ -307,6 +316,30 @@ impl Wasm {
         Ok(limits)
     }
 
+    /// Whether the deployment of a version, or else this node's configuration, sets a limit.
+    pub(crate) fn is_set(&self, version: &Version, name: &str) -> bool {
+        version.limits.contains_key(name) || self.defaults.load().contains_key(name)
+    }
+
+    /// The limits of a version that replace the defaults: those of its deployment, and the former defaults that it keeps.
+    pub fn own_limits<'a>(&self, version: &'a Version) -> Cow<'a, BTreeMap<String, u64>> {
+        let mut own = Cow::Borrowed(&version.limits);
+        for (name, value) in FORMER_DEFAULTS {
+            if !version.has_current_defaults && !self.is_set(version, name) {
+                own.to_mut().insert(name.to_owned(), value);
+            }
+        }
+        own
+    }
+
+    /// All limits that apply to a version on this node, by name.
+    pub fn limits_in_force(&self, version: &Version) -> BTreeMap<String, u64> {
+        let mut limits = self.effective_limits(&self.own_limits(version));
+        let journal = u64::try_from(self.journal_bytes(version)).unwrap_or(u64::MAX);
+        limits.insert("journal_bytes".to_owned(), journal);
+        limits
+    }
+
     /// One limit of a program with these limits of its own.
     fn limit(&self, own: &BTreeMap<String, u64>, name: &str) -> u64 {
         (own.get(name).copied())
@@ -321,8 +354,13 @@ impl Wasm {
     }
 
     /// The limit `journal_bytes` of a version. The node's default does not apply to remote agents.
-    pub fn journal_bytes(&self, version: &caxton_actors::ports::Version) -> usize {
-        if version.is_remote() && !version.limits.contains_key("journal_bytes") {
+    pub fn journal_bytes(&self, version: &Version) -> usize {
+        let has_journal = if version.is_remote() {
+            version.limits.contains_key("journal_bytes")
+        } else {
+            version.has_current_defaults || self.is_set(version, "journal_bytes")
+        };
+        if !has_journal {
             return 0;
         }
         usize::try_from(self.limit(&version.limits, "journal_bytes")).unwrap_or_default()

@@ -87,6 +87,8 @@ impl Rig {
             source: "bench".to_owned(),
             limits: limits
                 .iter()
+                // The cost of a journal is measured separately.
+                .chain(&[("journal_bytes", 0)])
                 .map(|(name, value)| ((*name).to_owned(), *value))
                 .collect(),
             protocols: Vec::new(),

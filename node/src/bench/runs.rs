@@ -19,6 +19,7 @@ fn allow_calls(deployment: &mut Deployment, server: SocketAddr, journal_bytes: u
     let limits = [
         ("journal_bytes", journal_bytes),
         ("external_calls", 2_000),
+        ("run_calls", 2_000),
         ("external_bytes_per_day", 1 << 40),
     ];
     deployment.rights.push(format!("http http://{server}/*"));

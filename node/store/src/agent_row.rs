@@ -1,5 +1,6 @@
 //! Rows of the table `agents`. Version 1 is a record. Version 2 is a record and the environments of its versions, in the
 //! same order. Version 3 adds triggers, formats of keys and canaries, version 5 entities and idle times, and version 6 cards.
+//! Version 7 adds the numbers of the versions that have the current default limits.
 //!
 //! A record is written in the lowest version that can describe it, so that an older node can open the store.
 
@@ -21,6 +22,8 @@ const WITH_ADDITIONS: u8 = 3;
 const WITH_ENTITIES: u8 = 5;
 /// The version of rows that end with the cards, by the number of their version.
 const WITH_CARDS: u8 = 6;
+/// The version of rows that end with the numbers of the versions that have the current default limits.
+const WITH_DEFAULTS: u8 = 7;
 
 /// What version 5 adds to a record. The maps are by the number of the version.
 #[derive(Default, PartialEq, Serialize, Deserialize)]
@@ -116,7 +119,17 @@ pub(super) fn encode_agent(record: &AgentRecord) -> Result<Vec<u8>, LedgerError>
         .iter()
         .filter(|one| one.card != Card::default());
     let cards: BTreeMap<_, _> = described.map(|one| (one.number, &one.card)).collect();
-    if !cards.is_empty() {
+    let current = record
+        .versions
+        .iter()
+        .filter(|one| one.has_current_defaults);
+    let current: BTreeSet<u64> = current.map(|one| one.number).collect();
+    if !current.is_empty() {
+        encode_as(
+            WITH_DEFAULTS,
+            &(record, environments, additions, entities, cards, current),
+        )
+    } else if !cards.is_empty() {
         encode_as(
             WITH_CARDS,
             &(record, environments, additions, entities, cards),
@@ -136,14 +149,15 @@ pub(super) fn encode_agent(record: &AgentRecord) -> Result<Vec<u8>, LedgerError>
 pub(super) fn decode_agent(row: &[u8]) -> Result<AgentRecord, RowError> {
     let (version, body) = match row.split_first() {
         Some((
-            &version @ (WITH_ENVIRONMENTS | WITH_ADDITIONS | WITH_ENTITIES | WITH_CARDS),
+            &version @ (WITH_ENVIRONMENTS | WITH_ADDITIONS | WITH_ENTITIES | WITH_CARDS
+            | WITH_DEFAULTS),
             body,
         )) => (version, body),
-        Some((&found, _)) if found > WITH_CARDS => {
+        Some((&found, _)) if found > WITH_DEFAULTS => {
             return Err(RowError::Version {
                 table: TABLE,
                 found,
-                known: WITH_CARDS,
+                known: WITH_DEFAULTS,
             });
         }
         _ => return decode(TABLE, row),
@@ -161,11 +175,18 @@ pub(super) fn decode_agent(row: &[u8]) -> Result<AgentRecord, RowError> {
             (entities, rest) = postcard::take_from_bytes(rest).ok()?;
             entities.add_to(&mut record);
         }
-        if version == WITH_CARDS {
+        if version >= WITH_CARDS {
             let mut cards: BTreeMap<u64, Card>;
             (cards, rest) = postcard::take_from_bytes(rest).ok()?;
             for version in &mut record.versions {
                 version.card = cards.remove(&version.number).unwrap_or_default();
+            }
+        }
+        if version >= WITH_DEFAULTS {
+            let current: BTreeSet<u64>;
+            (current, rest) = postcard::take_from_bytes(rest).ok()?;
+            for version in &mut record.versions {
+                version.has_current_defaults = current.contains(&version.number);
             }
         }
         (rest.is_empty() && environments.len() == record.versions.len()).then_some(())?;
@@ -260,13 +281,25 @@ mod tests {
     }
 
     #[test]
+    fn versions_with_the_current_defaults_follow_in_version_7() {
+        let mut record = released();
+        assert!(!record.versions[0].has_current_defaults);
+        let mut next = record.versions[0].clone();
+        (next.number, next.has_current_defaults) = (2, true);
+        record.versions.push(next);
+        let row = encode_agent(&record).unwrap();
+        assert!(row[0] == 7 && row.ends_with(&[1, 2]), "{row:?}");
+        assert_eq!(decode_agent(&row), Ok(record));
+    }
+
+    #[test]
     fn rows_of_newer_versions_are_reported_and_not_read() {
         // What a node does that knows only version 1.
         let row = encode_agent(&configured()).unwrap();
         let error = decode::<AgentRecord>(TABLE, &row).unwrap_err();
         assert!(error.to_string().contains("newer version"), "{error}");
-        let newer = [&[7][..], &row[1..]].concat();
-        let (table, found, known) = (TABLE, 7, 6);
+        let newer = [&[8][..], &row[1..]].concat();
+        let (table, found, known) = (TABLE, 8, 7);
         assert_eq!(
             decode_agent(&newer),
             Err(RowError::Version {

@@ -59,3 +59,34 @@ async fn run_is_cancelled_when_its_time_is_over() -> Result<()> {
     }
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn plain_deployment_has_a_journal_and_a_budget_and_no_higher_limits() -> Result<()> {
+    let site = site("").await?;
+    site.deploy("plain", RIGHTS)?;
+    let limits = "[.journal_bytes, .run_calls, .run_tokens, .cpu] | join(\" \")";
+    let shown = site.sh(&format!(
+        "caxton agent show plain --jq '.limits | {limits}'"
+    ))?;
+    assert_eq!(shown.trim(), "33554432 1000 10000000 1000");
+    // The run is repeated when it wakes.
+    let script = "fetch GET URL/a\npromise go\nfetch GET URL/b";
+    let id = site.begin_waiting("plain", script).await?;
+    site.resolve(&id, "go")?;
+    site.output(&id, "succeeded").await?;
+    assert_eq!(site.paths().concat(), "/a/b");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn request_without_a_reply_does_not_use_up_the_default_budget() -> Result<()> {
+    let site = site("").await?;
+    site.deploy("boss", RIGHTS)?;
+    site.sh("caxton agent stop job")?;
+    let id = site
+        .begin("boss", "ask-within 200 job get a\nfetch GET URL/a")
+        .await?;
+    site.output(&id, "succeeded").await?;
+    assert_eq!(site.paths().concat(), "/a");
+    Ok(())
+}

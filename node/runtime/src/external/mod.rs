@@ -56,7 +56,7 @@ pub use budgets::Used;
 pub(crate) use call::{CallEffects, Caller};
 pub(crate) use open_calls::OpenCalls;
 pub use record::Measures;
-pub(crate) use run_budget::{Charge, RunBudget};
+pub(crate) use run_budget::{Charge, RunBudget, SharedLimits};
 pub use service::{External, ExternalParts, OpenExternalError, refuse_exposure};
 pub use sessions::Listing;
 pub use values::{VALUE_BYTES_MAX, ValueError};

@@ -1,7 +1,10 @@
-//! The limits `run_calls` and `run_tokens` of one reaction, which the agents that it asks share.
+//! The limits `run_calls` and `run_tokens` of one reaction. The agents that it asks share a limit that is set.
 //!
 //! Each call reserves the most that it can cost. A request to an agent takes its share along, and the reply returns the rest. So
 //! parallel calls on any nodes cannot exceed the budget, and nothing is counted centrally.
+//!
+//! Decision: a default limit is not divided, and each asked agent has its own. A share stays reserved if its request gets no reply, so
+//! with a divided default a program could not call a server after one of its requests has timed out.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -12,8 +15,16 @@ use caxton_actors::{
 use caxton_egress::{CallFailure, FailureKind};
 use caxton_sandbox::{Limits, UNLIMITED};
 
+/// Which limits a run shares with the agents that it asks.
+#[derive(Clone, Copy)]
+pub(crate) struct SharedLimits {
+    pub(crate) calls: bool,
+    pub(crate) tokens: bool,
+}
+
 pub(crate) struct RunBudget {
     max: Spending,
+    shared: SharedLimits,
     used: Mutex<Spending>,
 }
 
@@ -29,23 +40,39 @@ fn combine(one: Spending, other: Spending, operation: impl Fn(u64, u64) -> u64) 
 }
 
 impl RunBudget {
-    pub(crate) fn new(limits: &Limits, handled: &Envelope) -> Self {
+    pub(crate) fn new(limits: &Limits, mut shared: SharedLimits, handled: &Envelope) -> Self {
         let own = Spending {
             calls: limits.run_calls,
             tokens: limits.run_tokens,
         };
         let max = match handled.budget.as_deref() {
-            Some(Budget::Allowed(share)) => combine(own, *share, u64::min),
+            Some(Budget::Allowed(share)) => {
+                shared.calls |= share.calls < UNLIMITED;
+                shared.tokens |= share.tokens < UNLIMITED;
+                combine(own, *share, u64::min)
+            }
             Some(Budget::Spent(_)) | None => own,
         };
         Self {
             max,
+            shared,
             used: Mutex::default(),
         }
     }
 
-    pub(crate) fn is_limited(&self) -> bool {
-        self.max.calls.min(self.max.tokens) < UNLIMITED
+    /// Whether its requests to agents take a share along.
+    pub(crate) fn is_shared(&self) -> bool {
+        let max = self.to_share(self.max);
+        max.calls.min(max.tokens) < UNLIMITED
+    }
+
+    /// An amount as it applies to asked agents: unlimited where the limit is not shared.
+    fn to_share(&self, amount: Spending) -> Spending {
+        let part = |is_shared, amount| if is_shared { amount } else { UNLIMITED };
+        Spending {
+            calls: part(self.shared.calls, amount.calls),
+            tokens: part(self.shared.tokens, amount.tokens),
+        }
     }
 
     pub(crate) fn used(&self) -> Spending {
@@ -122,6 +149,7 @@ impl Charge {
     /// Reserves one of so many equal shares of what is left, for a request to an agent.
     pub(crate) fn reserve_share(&self, shares: u64) -> Box<Budget> {
         self.change(|amount, left| {
+            let left = self.budget.to_share(left);
             *amount = combine(left, left, |left, _| {
                 if left < UNLIMITED {
                     left.div_ceil(shares.max(1))

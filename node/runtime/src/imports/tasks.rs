@@ -33,11 +33,9 @@ pub(crate) fn is_trial(handled: &Envelope) -> bool {
 
 impl AgentHost {
     fn budget(&self, handled: &Envelope) -> Arc<RunBudget> {
-        Arc::clone(
-            self.effects()
-                .budget
-                .get_or_insert_with(|| Arc::new(RunBudget::new(&self.limits, handled))),
-        )
+        Arc::clone(self.effects().budget.get_or_insert_with(|| {
+            Arc::new(RunBudget::new(&self.limits, self.shared_limits, handled))
+        }))
     }
 
     pub(super) fn begin(&self, work: Work) -> Result<u32, AgentError> {
@@ -67,7 +65,7 @@ impl AgentHost {
         self.effects()
             .external
             .get_or_insert_default()
-            .begin(caller, work, budget.is_limited())
+            .begin(caller, work, budget.is_shared())
     }
 
     /// The time from which a deadline counts, which is the same in each attempt of a run.
@@ -184,8 +182,8 @@ impl AgentHost {
                 request.receiver
             )));
         }
-        let charge = RunBudget::new(&self.limits, &handled)
-            .is_limited()
+        let charge = RunBudget::new(&self.limits, self.shared_limits, &handled)
+            .is_shared()
             .then(|| self.budget(&handled).charge());
         request.authority.budget = charge.as_ref().map(|charge| charge.reserve_share(1));
         let left = request.reply_by.map_or(timeout, |by_ms| {

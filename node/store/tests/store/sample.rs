@@ -131,6 +131,7 @@ pub(crate) fn record(of: u8, address: &str) -> AgentRecord {
         token: vec![1, 2, 3],
         manifest: vec![4, 5],
         is_rejected: false,
+        has_current_defaults: false,
         state_format: caxton_actors::ports::StateFormat::default(),
         triggers: caxton_capabilities::Triggers::default(),
     };

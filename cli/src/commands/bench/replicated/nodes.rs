@@ -138,6 +138,8 @@ impl Cluster {
     async fn deploy(nodes: &[Node], client: &Client, keys: usize) -> Result<Self, CliError> {
         let deployment = Deployment {
             program: "demo:tally".to_owned(),
+            // The cost of a journal is measured separately.
+            limits: [("journal_bytes".to_owned(), 0)].into(),
             ..Deployment::default()
         };
         for key in 0..keys {
