@@ -36,7 +36,8 @@ const PREFIX: &str = "cxis1.";
 /// Longer than any `compile.wall_max`: the node ends the request itself.
 pub(crate) const DEPLOY_TIMEOUT: std::time::Duration = std::time::Duration::from_mins(80);
 
-/// Signs `deployment` with the user's key and deploys the agent. `imports` are those of the program, if they are known.
+/// Signs `deployment` with the user's key and deploys the agent. The settings that it does not name get their defaults, because the
+/// signature covers all. `imports` are those of the program, if they are known.
 ///
 /// # Errors
 /// The key cannot be read or created, or the node refuses the deployment.
@@ -47,6 +48,10 @@ pub async fn deploy(
     imports: Option<Vec<String>>,
     timeout: Option<std::time::Duration>,
 ) -> Result<Deployed, CliError> {
+    let deployment = &Deployment {
+        reset: true,
+        ..deployment.clone()
+    };
     let Some(signer) = Signer::of(client)? else {
         return send(client, agent, deployment, timeout).await;
     };
@@ -148,7 +153,8 @@ pub async fn deploy_named(
     .await
 }
 
-async fn send(
+/// Sends a deployment as it is.
+pub(crate) async fn send(
     client: &Client,
     agent: &Address,
     deployment: &Deployment,
@@ -183,7 +189,7 @@ fn triggers(deployment: &Deployment) -> Result<Triggers, CliError> {
     });
     Ok(Triggers {
         schedules: schedules.collect::<Result<_, CliError>>()?,
-        topics: (deployment.topics.iter())
+        topics: (deployment.topics.iter().flatten())
             .map(|text| parsed("topic", text))
             .collect::<Result<_, _>>()?,
     })

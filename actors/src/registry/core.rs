@@ -6,7 +6,10 @@ use caxton_capabilities::{
     AccessSnapshot, Address, AgentId, EntityTerms, Name, Principal, Triggers,
 };
 
-use super::rollout::{FormatRule, refuse_as_canary};
+use super::{
+    rollout::{FormatRule, refuse_as_canary},
+    settings::{Change, diff},
+};
 use crate::{
     envelope::Protocol,
     ports::{
@@ -15,7 +18,7 @@ use crate::{
     },
 };
 
-/// A new agent ends its instance after so long without a message, unless its deployment says otherwise: ten minutes.
+/// An agent ends its instance after so long without a message, unless its deployment says otherwise: ten minutes.
 pub const IDLE_AFTER_MS: u64 = 600_000;
 
 /// A requested deployment of an agent.
@@ -49,7 +52,7 @@ pub struct Deployment {
     pub triggers: Triggers,
     /// Set if it has entities.
     pub entities: Option<EntityTerms>,
-    /// When the idle agent ends its instance: 0 for never, and `None` as before.
+    /// When the idle agent ends its instance: 0 for never, and `None` for the default.
     pub idle_after_ms: Option<u64>,
     /// What it tells its callers about itself.
     pub card: Card,
@@ -57,17 +60,6 @@ pub struct Deployment {
     pub canary: Option<CanaryShare>,
     /// Whether the program may declare an earlier format than the keys have.
     pub force: bool,
-}
-
-/// One difference between two versions.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Change {
-    /// The field that differs.
-    pub field: String,
-    /// The value before.
-    pub from: Option<String>,
-    /// The value after.
-    pub to: Option<String>,
 }
 
 /// The result of a plan.
@@ -209,15 +201,11 @@ impl Deployment {
                     "the agent has no version to compare it with".to_owned(),
                 ));
             }
-            let version = self.version(
-                1,
-                now_ms,
-                (self.program != REMOTE_PROGRAM).then_some(IDLE_AFTER_MS),
-            );
+            let version = self.version(1, now_ms);
             return Ok(Plan {
                 format: FormatRule::default(),
                 outcome: PlanResult::Created,
-                changes: changes(None, &version),
+                changes: diff(None, &version),
                 record: AgentRecord {
                     id: new_id(),
                     address: self.address.clone(),
@@ -237,20 +225,14 @@ impl Deployment {
             });
         };
         let number = record.versions.last().map_or(0, |version| version.number) + 1;
-        let version = self.version(
-            number,
-            now_ms,
-            record
-                .current_version()
-                .and_then(|current| current.idle_after_ms),
-        );
+        let version = self.version(number, now_ms);
         if let Some(canary) = record.canary
-            && changes(record.canary_version(), &version).is_empty()
+            && diff(record.canary_version(), &version).is_empty()
         {
             return Ok(Plan::of_canary(record, canary, self.canary));
         }
         let mut plan = Plan::unchanged(record, self.force);
-        plan.changes = changes(record.current_version(), &version);
+        plan.changes = diff(record.current_version(), &version);
         let replaced = Some("another deployment has replaced it");
         if plan.changes.is_empty() {
             plan.set_canary(None, replaced);
@@ -269,15 +251,7 @@ impl Deployment {
             replaced,
         );
         plan.outcome = PlanResult::Updated;
-        if record.desired == Desired::Stopped {
-            plan.changes.push(Change {
-                field: "state".to_owned(),
-                from: Some("stopped".to_owned()),
-                to: Some("running".to_owned()),
-            });
-        }
         let planned = &mut plan.record;
-        planned.desired = Desired::Running;
         planned.is_sharded |= self.entities.is_some();
         planned.versions.push(version);
         let mut surplus = planned.versions.len().saturating_sub(kept.max(1));
@@ -289,7 +263,10 @@ impl Deployment {
         Ok(plan)
     }
 
-    fn version(&self, number: u64, now_ms: u64, idle_default_ms: Option<u64>) -> Version {
+    /// The version that it would create, without a token.
+    #[must_use]
+    pub fn version(&self, number: u64, now_ms: u64) -> Version {
+        let idle_default_ms = (self.program != REMOTE_PROGRAM).then_some(IDLE_AFTER_MS);
         Version {
             number,
             program: self.program,
@@ -351,7 +328,7 @@ pub(super) fn plan_rollback(
     {
         return Err(PlanError::OtherFormat { stored, declared });
     }
-    plan.changes = changes(record.current_version(), target);
+    plan.changes = diff(record.current_version(), target);
     let is_promoted = record.canary.is_some_and(|canary| canary.version == number);
     plan.set_canary(
         None,
@@ -381,105 +358,5 @@ impl AgentRecord {
     }
 }
 
-/// The differences between two versions; the source is not compared.
-pub(super) fn changes(before: Option<&Version>, after: &Version) -> Vec<Change> {
-    let mut changes = Vec::new();
-    let mut compare = |field: &str, from: Option<String>, to: Option<String>| {
-        if from != to {
-            changes.push(Change {
-                field: field.to_owned(),
-                from,
-                to,
-            });
-        }
-    };
-    compare(
-        "program",
-        before.map(|version| version.program.to_string()),
-        Some(after.program.to_string()),
-    );
-    let nothing = BTreeMap::new();
-    let limits = before.map_or(&nothing, |version| &version.limits);
-    compare_entries("limits", limits, &after.limits, &mut compare);
-    let list = |words: Vec<String>| (!words.is_empty()).then(|| words.join(", "));
-    let protocols =
-        |version: &Version| list(version.protocols.iter().map(ToString::to_string).collect());
-    let services =
-        |version: &Version| list(version.services.iter().map(ToString::to_string).collect());
-    compare("protocols", before.and_then(protocols), protocols(after));
-    compare("services", before.and_then(services), services(after));
-    let rights = |version: &Version| list(version.rights.clone());
-    compare("rights", before.and_then(rights), rights(after));
-    let accepts = |version: &Version| version.accepts.public_text();
-    compare("accepts", before.and_then(accepts), accepts(after));
-    let nothing = BTreeMap::new();
-    let variables = before.map_or(&nothing, |version| &version.environment);
-    compare_entries("environment", variables, &after.environment, &mut compare);
-    let topics = |version: &Version| {
-        list(
-            version
-                .triggers
-                .topics
-                .iter()
-                .map(ToString::to_string)
-                .collect(),
-        )
-    };
-    compare("topics", before.and_then(topics), topics(after));
-    let nothing = BTreeMap::new();
-    let schedules = before.map_or(&nothing, |version| &version.triggers.schedules);
-    compare_entries(
-        "schedules",
-        schedules,
-        &after.triggers.schedules,
-        &mut compare,
-    );
-    if before.is_some() || after.idle_after_ms != Some(IDLE_AFTER_MS) {
-        let idle = |version: &Version| version.idle_after_ms.map(|ms| ms.to_string());
-        compare("idle_after_ms", before.and_then(idle), idle(after));
-    }
-    let description = |version: &Version| version.card.description.clone();
-    compare(
-        "description",
-        before.and_then(description),
-        description(after),
-    );
-    let schema = |version: &Version| version.card.input_schema.clone();
-    compare("input_schema", before.and_then(schema), schema(after));
-    let entities = entity_settings(before.and_then(|version| version.entities));
-    compare_entries(
-        "entities",
-        &entities,
-        &entity_settings(after.entities),
-        &mut compare,
-    );
-    changes
-}
-
-fn entity_settings(terms: Option<EntityTerms>) -> BTreeMap<&'static str, u64> {
-    let Some(terms) = terms else {
-        return BTreeMap::new();
-    };
-    let expiry = terms.expire_after_ms.map(|ms| ("expire_after_ms", ms));
-    [("max", terms.max), ("idle_after_ms", terms.idle_after_ms)]
-        .into_iter()
-        .chain(expiry)
-        .collect()
-}
-
-/// Compares two maps entry by entry, each as `FIELD.NAME`.
-fn compare_entries<K: Ord + std::fmt::Display, T: ToString>(
-    field: &str,
-    before: &BTreeMap<K, T>,
-    after: &BTreeMap<K, T>,
-    mut compare: impl FnMut(&str, Option<String>, Option<String>),
-) {
-    let names: BTreeSet<_> = before.keys().chain(after.keys()).collect();
-    for name in names {
-        let shown = |all: &BTreeMap<K, T>| all.get(name).map(T::to_string);
-        compare(&format!("{field}.{name}"), shown(before), shown(after));
-    }
-}
-
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

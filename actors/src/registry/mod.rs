@@ -3,6 +3,7 @@
 //! A deployment is planned, tested, stored, and only then activated.
 //!
 //! - `core`: plans deployments and rollbacks; pure.
+//! - `settings`: what differs between two versions, and what of it widens access; pure.
 //! - `actor`: keeps the records, runs one operation at a time for each agent.
 //! - `operation`: the operations on one agent.
 //! - `switch`: tests a version, migrates the keys, and puts the version to use.
@@ -28,14 +29,16 @@ mod renewal;
 mod revived;
 mod rollout;
 mod room;
+mod settings;
 mod shards;
 mod switch;
 mod token;
 mod upkeep;
 
 pub(crate) use actor::{RegistryActor, RegistryArguments, RegistryMessage};
-pub use core::{Change, Deployment, IDLE_AFTER_MS, Plan, PlanError, PlanResult};
+pub use core::{Deployment, IDLE_AFTER_MS, Plan, PlanError, PlanResult};
 pub use handle::{Registry, RegistryError};
 pub(crate) use operation::Runner;
 pub use page::PageOf;
 pub use room::OverQuota;
+pub use settings::{Change, VersionAccess};

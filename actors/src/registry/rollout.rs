@@ -1,6 +1,9 @@
 //! Plans canaries, and decides whether a version may use the agent's keys. Pure.
 
-use super::core::{Change, Plan, PlanError, PlanResult, changes};
+use super::{
+    core::{Plan, PlanError, PlanResult},
+    settings::{Change, diff},
+};
 use crate::ports::{AgentRecord, Canary, CanaryResult, CanaryShare, StateFormat, Version};
 
 /// What a plan permits if the program declares another format of keys than the stored one.
@@ -77,7 +80,7 @@ impl Plan {
             None => {
                 let promoted = record.canary_version();
                 plan.changes =
-                    promoted.map_or_else(Vec::new, |new| changes(record.current_version(), new));
+                    promoted.map_or_else(Vec::new, |new| diff(record.current_version(), new));
                 plan.set_canary(None, None);
             }
         }

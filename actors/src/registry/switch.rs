@@ -5,9 +5,10 @@ use std::sync::Arc;
 use tokio::{sync::OwnedMutexGuard, time::timeout};
 
 use super::{
-    core::{Change, Plan},
+    core::Plan,
     handle::RegistryError,
     operation::{After, Runner},
+    settings::Change,
 };
 use crate::{
     agent::{AgentMessage, Trial, may_keep},

@@ -61,19 +61,18 @@ async fn idle_time_counts_from_the_last_message() {
 async fn agent_without_a_message_is_evicted_after_a_deployment_and_a_restart() {
     let stage = stage().await;
     pass(11).await;
-    deploy(&stage, deployment(2, None)).await;
+    deploy(&stage, deployment(2, Some(10_000))).await;
     assert!(is_evicted_within(&stage, 11).await);
     let stage = stage.restarted().await;
     assert!(is_evicted_within(&stage, 11).await);
 }
 
 #[tokio::test(start_paused = true)]
-async fn new_agent_has_the_default_and_later_versions_keep_never() {
+async fn agent_is_evicted_after_the_default_time_or_never() {
     let (stage, default_s) = (Stage::scripted(&["one"]).await, IDLE_AFTER_MS / 1_000);
     assert!(!is_evicted_within(&stage, default_s - 1).await);
     assert!(is_evicted_within(&stage, default_s + 1).await);
-    deploy(&stage, deployment(1, Some(0))).await;
-    deploy(&stage, deployment(2, None)).await;
+    deploy(&stage, deployment(2, Some(0))).await;
     assert!(!is_evicted_within(&stage, default_s + 1).await);
 }
 
@@ -110,7 +109,7 @@ async fn wait_for_a_reply_is_not_idle_time() {
 #[tokio::test(start_paused = true)]
 async fn agent_stays_in_memory_during_a_canary() {
     let stage = stage().await;
-    let mut canary = deployment(2, None);
+    let mut canary = deployment(2, Some(10_000));
     canary.canary = Some(CanaryShare {
         percent: 50,
         duration_ms: 3_600_000,
@@ -119,7 +118,7 @@ async fn agent_stays_in_memory_during_a_canary() {
     stage.tell("one", &[]).await;
     pass(20).await;
     assert_ne!(port(&stage).status.memory_bytes.load(Ordering::Relaxed), 0);
-    deploy(&stage, deployment(2, None)).await;
+    deploy(&stage, deployment(2, Some(10_000))).await;
     assert!(is_evicted_within(&stage, 11).await);
 }
 

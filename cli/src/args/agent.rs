@@ -321,7 +321,7 @@ pub struct Rollback {
     /// Permit a version with another format of keys
     #[arg(long)]
     pub force: bool,
-    /// Permit rights that the current version lacks
+    /// Permit more rights, higher limits or more accepted messages than the current version has
     #[arg(long)]
     pub grant: bool,
 }

@@ -28,7 +28,7 @@ pub struct Deploy {
     /// Start from the default settings instead of those of the current version
     #[arg(long)]
     pub reset: bool,
-    /// Allow the new version rights that the previous one did not have
+    /// Allow the new version more rights, higher limits or more accepted messages than the current one
     #[arg(long, help_heading = "Access")]
     pub grant: bool,
     /// Show what would change without deploying; exit 8 if something would
@@ -112,7 +112,7 @@ pub struct SettingFlags {
     /// File with variables of the program's environment, one NAME=VALUE a line; repeatable, later files and --env replace earlier values
     #[arg(long = "env-file", value_name = "FILE", value_hint = clap::ValueHint::FilePath, help_heading = "Program")]
     pub variable_files: Vec<PathBuf>,
-    /// The agent and each of its entities leave memory after this time without a message; by default 10m for a new agent and 30s for
+    /// The agent and each of its entities leave memory after this time without a message; by default 10m for the agent and 30s for
     /// entities. `never` applies only to the agent
     #[arg(long, value_name = "DURATION", value_parser = SettingFlags::parse_idle_ms, help_heading = "Program")]
     pub idle_after: Option<u64>,
@@ -209,7 +209,7 @@ pub struct Develop {
     /// The settings.
     #[command(flatten)]
     pub settings: SettingFlags,
-    /// Allow new versions rights that the previous one did not have
+    /// Allow new versions more rights, higher limits or more accepted messages than the current one
     #[arg(long, help_heading = "Access")]
     pub grant: bool,
 }

@@ -4,6 +4,7 @@ pub(crate) mod env_file;
 pub(super) mod project;
 pub(crate) mod project_file;
 mod settings;
+mod submission;
 
 use std::{path::Path, time::Duration};
 
@@ -17,10 +18,7 @@ use caxton_capabilities::{
 };
 use reqwest::Method;
 
-use self::{
-    project::Project,
-    settings::{Kept, Overrides},
-};
+use self::{project::Project, settings::Overrides, submission::Submission};
 use super::{
     App, address,
     files::{self, BODY_BYTES_MAX},
@@ -62,7 +60,7 @@ pub(super) async fn run(app: &App, args: Deploy) -> Result<Exit, CliError> {
     let overrides = overrides.with_limits(app, &client).await?;
     let mut prepared = Vec::with_capacity(planned.len());
     for one in &planned {
-        prepared.push(prepare(app, &client, one, &args, &overrides).await?);
+        prepared.push(prepare(app, &client, one, &args).await?);
     }
     let mut done = Vec::with_capacity(planned.len());
     let progress = app.terminal.progress();
@@ -96,11 +94,13 @@ pub(super) async fn run(app: &App, args: Deploy) -> Result<Exit, CliError> {
     }
     if let Some(one) = planned.first() {
         let to = shown(&one.agent);
-        if done.first().is_some_and(has_only_external_rights) {
-            let tenant = &one.agent.tenant;
-            app.terminal.hint(&format!(
-                "  note  to reply to other agents, it also needs the right 'send {tenant}/*'"
-            ));
+        if done
+            .first()
+            .is_some_and(|first| first.agent.state == "stopped")
+        {
+            app.terminal
+                .hint(&format!("  next  caxton agent start {to}"));
+            return Ok(Exit::Ok);
         }
         if args.canary.is_some() {
             app.terminal
@@ -144,33 +144,17 @@ fn warn_about_entities(terminal: &Terminal, deployed: &Deployed) {
     }
 }
 
-/// Whether rights for external calls have replaced the default right to send.
-fn has_only_external_rights(deployed: &Deployed) -> bool {
-    let rights = deployed
-        .agent
-        .settings
-        .as_ref()
-        .map_or(&[][..], |settings| &settings.rights);
-    let is_external = |right: &String| {
-        ["http ", "model ", "tool ", "secret "]
-            .iter()
-            .any(|action| right.starts_with(action))
-    };
-    !rights.is_empty() && rights.iter().all(is_external)
-}
-
 /// Builds a project and returns the settings of its file. A program without a project keeps its own settings.
 async fn prepare(
     app: &App,
     client: &Client,
     one: &Planned,
     args: &Deploy,
-    overrides: &Overrides,
 ) -> Result<Option<Deployment>, CliError> {
     let Some(project) = &one.project else {
         return Ok(None);
     };
-    let settings = settings::of_project(app, client, &project.file, overrides).await?;
+    let settings = settings::of_project(app, client, &project.file).await?;
     if !args.no_build {
         project.build(app, &shown(&one.agent), args).await?;
     }
@@ -291,50 +275,41 @@ impl Sender<'_> {
             .first()
             .cloned()
             .filter(|_| placement.nodes.len() == 1);
-        let send = async |mut settings: Deployment| {
-            for right in settings.rights.iter_mut().flatten() {
-                *right = caxton_capabilities::expand_right(right, &one.agent.tenant);
-            }
-            let deployment = Deployment {
-                program: program.clone(),
-                source: Some(source(&one.target)),
-                grant: self.args.grant,
-                force: self.args.force,
-                canary: self.args.canary.map(|percent| CanaryShare {
-                    percent,
-                    duration_ms: values::millis(self.args.canary_for.unwrap_or(CANARY_FOR)),
-                }),
-                dry_run: self.args.plan,
-                node: pinned_to.clone(),
-                pinned: self.args.pinned,
-                nodes: if pinned_to.is_some() {
-                    Vec::new()
-                } else {
-                    placement.nodes.clone()
-                },
-                labels: placement.labels.iter().cloned().collect(),
-                spread: placement.spread,
-                ..settings
-            };
-            let imports = imports.clone();
-            let sent = deployer::deploy(self.client, &one.agent, &deployment, imports, None).await;
-            match sent {
-                Err(error) => Err(self.advised(one, about(error, &one.target)).await),
-                deployed => deployed,
-            }
+        let request = Deployment {
+            program,
+            source: Some(source(&one.target)),
+            grant: self.args.grant,
+            force: self.args.force,
+            canary: self.args.canary.map(|percent| CanaryShare {
+                percent,
+                duration_ms: values::millis(self.args.canary_for.unwrap_or(CANARY_FOR)),
+            }),
+            if_version: self.args.if_version,
+            dry_run: self.args.plan,
+            pinned: self.args.pinned,
+            nodes: if pinned_to.is_some() {
+                Vec::new()
+            } else {
+                placement.nodes.clone()
+            },
+            node: pinned_to,
+            labels: placement.labels.iter().cloned().collect(),
+            spread: placement.spread,
+            ..overrides.patch()?
         };
-        let deployed = if let Some(settings) = settings {
-            let if_version = self.args.if_version;
-            send(Deployment {
-                if_version,
-                ..settings
-            })
-            .await?
-        } else {
-            let (client, agent) = (self.client, &one.agent);
-            let kept = settings::deploy_keeping(client, agent, self.args, overrides, send).await?;
-            self.report_lost(&name, &kept);
-            kept.deployed
+        let submission = Submission {
+            client: self.client,
+            agent: &one.agent,
+            imports,
+            overrides,
+        };
+        let sent = match settings.or_else(|| self.args.reset.then(Deployment::default)) {
+            Some(base) => submission.replace(base, request).await,
+            None => submission.update(request).await,
+        };
+        let deployed = match sent {
+            Ok(deployed) => deployed,
+            Err(error) => return Err(self.advised(one, about(error, &one.target)).await),
         };
         if !deployed.dry_run {
             self.progress.done(&format!(
@@ -391,22 +366,6 @@ impl Sender<'_> {
         let took = values::micros(program.took_us);
         self.progress.done(&format!("  {name}  ✓ {how} {took}"));
         Ok((program.digest, Some(program.imports)))
-    }
-
-    /// Names the settings that were lost, because the node did not report those of the version before.
-    fn report_lost(&self, name: &str, kept: &Kept) {
-        if kept.lost.is_empty() {
-            return;
-        }
-        let lost = kept.lost.join(", ");
-        let undo = if kept.deployed.dry_run {
-            String::new()
-        } else {
-            format!("; undo with caxton agent rollback {name}")
-        };
-        self.progress.done(&format!(
-            "  {name}  ! the node did not report the current settings, so these have their defaults: {lost}{undo}"
-        ));
     }
 }
 

@@ -180,6 +180,7 @@ fn plan_lists_the_changes() {
             },
         ],
         took_us: 10,
+        deployment: None,
     };
     let drawn = human(std::slice::from_ref(&deployed));
     let drawn = anstream::adapter::strip_str(&drawn).to_string();

@@ -49,7 +49,7 @@ pub async fn deploy_recorders(operator: &Operator) -> Result<()> {
                 &second,
                 &Deployment {
                     program: last.clone(),
-                    topics: vec![second.clone()],
+                    topics: Some(vec![second.clone()]),
                     spread: true,
                     ..Deployment::default()
                 },

@@ -34,9 +34,12 @@ async fn deploy(
     let deployment = Deployment {
         program: operator.upload(scripted(actions)?).await?,
         rights: Some(vec![right.to_owned()]),
-        accepts: sender.map(|sender| Accepts {
-            senders: vec![sender.to_owned()],
-            ..Accepts::default()
+        accepts: sender.map(|sender| {
+            Accepts {
+                senders: vec![sender.to_owned()],
+                ..Accepts::default()
+            }
+            .into()
         }),
         ..Deployment::default()
     };

@@ -293,10 +293,13 @@ async fn trace_and_logs_cover_the_cluster() -> Result<()> {
     // Only the receiver's node verifies signatures.
     let deployment = Deployment {
         program: "demo:echo".to_owned(),
-        accepts: Some(Accepts {
-            signed: true,
-            ..Accepts::default()
-        }),
+        accepts: Some(
+            Accepts {
+                signed: true,
+                ..Accepts::default()
+            }
+            .into(),
+        ),
         ..Deployment::default()
     };
     one.deploy("vault", &deployment).await?;

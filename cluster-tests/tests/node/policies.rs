@@ -268,7 +268,7 @@ async fn agent_rights_stay_within_the_deployers_and_more_require_a_grant() -> Re
 async fn echo_on_terms(operator: &Operator, name: &str, terms: Accepts) -> Result<()> {
     let deployment = Deployment {
         program: "demo:echo".to_owned(),
-        accepts: Some(terms),
+        accepts: Some(terms.into()),
         ..Deployment::default()
     };
     operator.deploy(name, &deployment).await?;

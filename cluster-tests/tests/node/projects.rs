@@ -15,7 +15,10 @@ use caxton_cluster_tests::{
 };
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::node::node;
+use crate::node::{
+    node,
+    shell::{run, succeed},
+};
 
 const AGENT: &str = "orders";
 
@@ -75,6 +78,70 @@ async fn redeployment_keeps_settings_that_no_flag_changes() -> Result<()> {
     assert!(reset.services.is_empty() && reset.limits.is_empty());
     assert!(reset.environment.is_empty() && reset.accepts.is_none());
     assert_eq!(reset.rights, ["send default/*"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn key_that_may_only_deploy_keeps_the_settings_and_the_stop() -> Result<()> {
+    let (home, _node, operator) = node()?;
+    let first = [
+        "--accept-signed",
+        "--entities",
+        "--expire-after=1d",
+        "--idle-after=never",
+        "--limit=cpu=2s",
+        "--env=MODE=test",
+        "--schedule=nightly=30 2 * * *",
+    ];
+    deploy(&home, "demo:echo", &first)?;
+    let mut expected = settings(&operator).await?;
+    succeed(
+        &home,
+        "set -e; caxton agent stop orders; caxton apikey create pipeline --scope 'deploy default/*' --out pipeline.key
+        caxton agent deploy demo:echo --name orders --env RELEASE=2 --api-key-file pipeline.key",
+    )?;
+    expected
+        .environment
+        .insert("RELEASE".to_owned(), "2".to_owned());
+    assert_eq!(settings(&operator).await?, expected);
+    assert_eq!(operator.agent(AGENT).await?.state, "stopped");
+    Ok(())
+}
+
+#[test]
+fn more_accepted_messages_need_a_grant_by_every_path() -> Result<()> {
+    let (home, _node, _operator) = node()?;
+    deploy(&home, "demo:echo", &[])?;
+    deploy(&home, "demo:echo", &["--accept-signed", "--accept=request"])?;
+    let put = "caxton api PUT /api/v1/tenants/default/agents/orders --data";
+    for (command, finding) in [
+        (
+            "caxton agent deploy demo:echo --name orders --accept ''",
+            "every performative",
+        ),
+        (
+            "caxton agent deploy demo:echo --name orders --reset",
+            "unsigned messages",
+        ),
+        (
+            r#"mkdir p; echo 'program = "demo:echo"' >p/caxton.toml; caxton agent deploy p --name orders"#,
+            "unsigned messages",
+        ),
+        (
+            &format!(
+                r#"{put} '{{"program": "demo:echo", "dry_run": true, "unset": ["accepts"]}}'"#
+            ),
+            "unsigned messages",
+        ),
+        ("caxton agent rollback orders", "unsigned messages"),
+    ] {
+        let refused = run(&home, command)?.expect(5)?;
+        assert!(
+            format!("{refused:?}").contains(finding),
+            "{command}: {refused:?}"
+        );
+    }
+    succeed(&home, "caxton agent rollback orders --grant")?;
     Ok(())
 }
 

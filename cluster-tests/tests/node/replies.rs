@@ -112,10 +112,13 @@ async fn repeated_request_is_recognized_while_its_agent_is_busy_and_after_its_re
     let (home, _node, operator) = stored_node()?;
     let deployment = Deployment {
         program: operator.upload(journal('A', "")?).await?,
-        accepts: Some(Accepts {
-            rate: Some("1/3600".to_owned()),
-            ..Accepts::default()
-        }),
+        accepts: Some(
+            Accepts {
+                rate: Some("1/3600".to_owned()),
+                ..Accepts::default()
+            }
+            .into(),
+        ),
         ..Deployment::default()
     };
     operator.deploy(AGENT, &deployment).await?;

@@ -24,10 +24,13 @@ async fn agent_that_requires_signatures_refuses_unsigned_operator_messages() -> 
     let (home, _node, operator) = node()?;
     let deployment = Deployment {
         program: "demo:echo".to_owned(),
-        accepts: Some(Accepts {
-            signed: true,
-            ..Accepts::default()
-        }),
+        accepts: Some(
+            Accepts {
+                signed: true,
+                ..Accepts::default()
+            }
+            .into(),
+        ),
         ..Deployment::default()
     };
     operator.deploy(VAULT, &deployment).await?;

@@ -12,6 +12,7 @@ mod authority;
 mod cluster;
 mod console;
 mod databases;
+mod deployment;
 mod entities;
 mod external;
 mod keys;
@@ -32,8 +33,8 @@ pub use access::{
     ServiceToken, TeamSpec, Tenant, TenantSpec,
 };
 pub use agents::{
-    Accepts, Agent, AgentSettings, AgentVersion, Canary, CanarySample, CanaryShare, Card, Change,
-    Classify, Deployed, Deployment, Program, Rollback, Unpin,
+    Agent, AgentVersion, Canary, CanarySample, Card, Change, Classify, Deployed, Program, Rollback,
+    Unpin,
 };
 pub use audit::{AuditCosignature, AuditHead, AuditLine, AuditProof};
 pub use authority::{
@@ -46,6 +47,7 @@ pub use cluster::{
 };
 pub use console::{ConsoleLink, NewConsoleLink, NewPassword, SecondFactor};
 pub use databases::{Database, NamedStatement, NewDatabase};
+pub use deployment::{Accepts, AcceptsChange, AgentSettings, CanaryShare, Deployment};
 pub use entities::{DeletedEntities, Entity, EntitySettings, EntitySubscription};
 pub use external::{
     Hook, HookAccepted, Model, ModelBudget, ModelUse, NewHook, NewModel, NewSecret, NewToolServer,

@@ -21,7 +21,8 @@ use tokio::time::Instant;
 use super::{
     call::Call,
     convert,
-    deploy::committed,
+    deploy::{Report, committed},
+    deploy_changes::refuse_widened,
     entities,
     error_codes::nearest,
     extract::{name, shown},
@@ -155,20 +156,25 @@ async fn set_desired(call: &Call, desired: Desired) -> Answer<Plan<'_>> {
 pub(crate) async fn roll_back_agent(call: &Call) -> Answer<Plan<'_>> {
     let (node, address, begun) = (call.node()?, call.address("agent")?, Instant::now());
     let (body, registry): (Rollback, _) = (call.body()?, &node.tree.registry);
-    refuse_remote(&agent_record(node, &address).await?)?;
+    let record = agent_record(node, &address).await?;
+    refuse_remote(&record)?;
     let plan = registry.rollback(address.clone(), body.version, body.force, true);
     let plan = plan.await.map_err(|error| unknown(node, error))?;
-    let rights = |number| {
-        let mut versions = plan.record.versions.iter();
-        let version = versions.find(|version| version.number == number);
-        version.map_or(&[][..], |version| &version.rights)
+    let (before, version) = (record.current_version(), plan.record.current);
+    if let Some((before, after)) = before.zip(plan.record.current_version())
+        && before.number != version
+    {
+        let rights = [&before.rights[..], &after.rights];
+        check_returning(&call.context, &call.caller, &address, rights).await?;
+        if !body.grant {
+            refuse_widened(node, &address, before, after).await?;
+        }
+    }
+    let report = Report {
+        before: before.cloned(),
+        is_new_tenant: false,
+        begun,
     };
-    let (current, version) = (
-        agent_record(node, &address).await?.current,
-        plan.record.current,
-    );
-    let both = [rights(current), rights(version)];
-    check_returning(&call.context, &call.caller, &address, both, body.grant).await?;
     let dry_run = if plan.outcome == PlanResult::Unchanged {
         DryRun::unchanged(&format!(
             "version {version} of {address} is the current one"
@@ -191,7 +197,7 @@ pub(crate) async fn roll_back_agent(call: &Call) -> Answer<Plan<'_>> {
                 ))
                 .command(format!("caxton agent rollback {address} --to {version}"))
         });
-        Ok(committed(node, plan, ", by a rollback", false, begun).incomplete(failure))
+        Ok(committed(node, &plan, ", by a rollback", &report).incomplete(failure))
     }))
 }
 

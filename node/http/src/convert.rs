@@ -295,7 +295,8 @@ pub(super) fn whole_agent(app: &App, record: &AgentRecord) -> types::Agent {
     }
 }
 
-fn settings(version: &Version) -> types::AgentSettings {
+/// The settings of a version.
+pub(super) fn settings(version: &Version) -> types::AgentSettings {
     types::AgentSettings {
         limits: version.limits.clone(),
         protocols: words(&version.protocols),
@@ -312,6 +313,7 @@ fn settings(version: &Version) -> types::AgentSettings {
             .collect(),
         topics: words(&version.triggers.topics),
         entities: version.entities.map(Into::into),
+        idle_after_ms: version.idle_after_ms.unwrap_or(0),
         description: version.card.description.clone(),
         input_schema: version.card.input_schema.clone(),
     }

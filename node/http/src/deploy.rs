@@ -7,7 +7,7 @@ use axum::{
     http::{Method, StatusCode},
 };
 use caxton_actors::{
-    ports::PartitionId,
+    ports::{PartitionId, Version},
     registry::{Plan as DeploymentPlan, PlanResult, RegistryError},
 };
 use caxton_api::{
@@ -24,8 +24,8 @@ use tokio::time::Instant;
 use super::{
     call::Call,
     convert,
-    deploy_changes::changes_of,
-    deploy_checks::{checked, refuse_widened},
+    deploy_changes::{changes_of, merged, refuse_widened},
+    deploy_checks::checked,
     forward::{PARTITION, Resend, at_leader},
     incomplete::stored,
     limits::Budget,
@@ -198,7 +198,14 @@ async fn plan_here(call: &Call, wanted: Wanted, body: Deployment) -> Answer<Plan
     let (address, begun) = (call.address("agent")?, Instant::now());
     let permit = call.permit(PolicyAction::Deploy, ResourceId::Agent(address.clone()));
     // While the decision is written to the audit log.
-    let verify = async { context.verify_signatures(body.manifest.as_deref()) };
+    // A deployer learns from an unsigned dry run what it has to sign.
+    let is_draft = body.dry_run && body.manifest.is_none();
+    let verify = async {
+        if is_draft {
+            return Ok(None);
+        }
+        context.verify_signatures(body.manifest.as_deref())
+    };
     let (node, manifest) = join(permit, verify).await;
     let node = node?;
     let is_new_tenant = crate::access::tenants::admit(node, &address.tenant).await?;
@@ -209,11 +216,18 @@ async fn plan_here(call: &Call, wanted: Wanted, body: Deployment) -> Answer<Plan
         Wanted::of(&body)?,
     );
     existing.as_ref().map(refuse_remote).transpose()?;
-    let (deployment, imports) =
-        checked(context, caller, node, address.clone(), body, manifest).await?;
-    if !grant {
-        refuse_widened(node, &deployment, imports).await?;
+    let before = (existing.as_ref()).and_then(|record| record.current_version().cloned());
+    let body = merged(&address, before.as_ref(), body)?;
+    let draft = is_draft.then(|| Box::new(body.clone()));
+    let deployment = checked(context, caller, node, address.clone(), body, manifest).await?;
+    if let Some(before) = before.as_ref().filter(|_| !grant) {
+        refuse_widened(node, &address, before, &deployment.version(0, 0)).await?;
     }
+    let report = Report {
+        before,
+        is_new_tenant,
+        begun,
+    };
     if node.drain.is_on()
         && partition.is_none()
         && matches!(wanted, Wanted::Default | Wanted::Pinned(_))
@@ -228,6 +242,7 @@ async fn plan_here(call: &Call, wanted: Wanted, body: Deployment) -> Answer<Plan
         }
     }
     let (registry, planned) = (&node.tree.registry, deployment.clone());
+    let previewed = report.clone();
     let preview = async move {
         let plan = registry.deploy_in(partition, planned, true).await?;
         // A new agent needs an entry in the directory. Without a leader, the deployment would wait for one in vain.
@@ -237,7 +252,11 @@ async fn plan_here(call: &Call, wanted: Wanted, body: Deployment) -> Answer<Plan
             let detail = "no node leads the cluster now, so no agent can be created";
             return Err(Failure::new(codes::NOT_READY, detail));
         }
-        Ok(deployed(node, plan, true, is_new_tenant, begun))
+        Ok(Json(Deployed {
+            dry_run: true,
+            deployment: draft,
+            ..previewed.deployed(node, &plan)
+        }))
     };
     Ok(Plan::with_preview(preview, async move {
         if existing.is_none() {
@@ -269,23 +288,22 @@ async fn plan_here(call: &Call, wanted: Wanted, body: Deployment) -> Answer<Plan
         if plan.outcome == PlanResult::Updated {
             node.freed.notify_one(); // An old version may have been dropped.
         }
-        Ok(committed(node, plan, "", is_new_tenant, begun).incomplete(failure))
+        Ok(committed(node, &plan, "", &report).incomplete(failure))
     }))
 }
 
 /// The outcome of a deployment; `how` follows its version in the audit event.
 pub(super) fn committed(
     node: &Permitted,
-    plan: DeploymentPlan,
+    plan: &DeploymentPlan,
     how: &str,
-    is_new_tenant: bool,
-    begun: Instant,
+    report: &Report,
 ) -> Done {
     let (event, status) = match plan.outcome {
         PlanResult::Created => (EventType::AgentDeployed, StatusCode::CREATED),
         PlanResult::Updated => (EventType::AgentUpdated, StatusCode::OK),
         PlanResult::Unchanged => {
-            return Done::without_event(deployed(node, plan, false, is_new_tenant, begun));
+            return Done::without_event(Json(report.deployed(node, plan)));
         }
     };
     let details = match plan.record.canary {
@@ -297,27 +315,28 @@ pub(super) fn committed(
     let (app, agent) = (Arc::clone(node), plan.record.address.clone());
     node.tasks
         .spawn(async move { drop(app.tree.gateway.own(&agent)) });
-    Done::new(
-        details,
-        (status, deployed(node, plan, false, is_new_tenant, begun)),
-    )
-    .event(event)
+    Done::new(details, (status, Json(report.deployed(node, plan)))).event(event)
 }
 
-/// The response for a deployment.
-fn deployed(
-    node: &Permitted,
-    plan: DeploymentPlan,
-    dry_run: bool,
-    created_tenant: bool,
-    begun: Instant,
-) -> Json<Deployed> {
-    Json(Deployed {
-        outcome: plan.outcome.as_str().to_owned(),
-        dry_run,
-        created_tenant,
-        agent: convert::whole_agent(node, &plan.record),
-        changes: changes_of(node, &plan),
-        took_us: convert::micros(begun.elapsed()),
-    })
+/// What the response to a deployment or rollback has besides its plan.
+#[derive(Clone)]
+pub(super) struct Report {
+    /// The version that was current.
+    pub(super) before: Option<Version>,
+    pub(super) is_new_tenant: bool,
+    pub(super) begun: Instant,
+}
+
+impl Report {
+    fn deployed(&self, node: &Permitted, plan: &DeploymentPlan) -> Deployed {
+        Deployed {
+            outcome: plan.outcome.as_str().to_owned(),
+            dry_run: false,
+            created_tenant: self.is_new_tenant,
+            agent: convert::whole_agent(node, &plan.record),
+            changes: changes_of(node, plan, self.before.as_ref()),
+            took_us: convert::micros(self.begun.elapsed()),
+            deployment: None,
+        }
+    }
 }

@@ -9,13 +9,9 @@ use caxton_actors::{
     registry,
     timers::next_occurrence,
 };
-use caxton_api::{
-    codes,
-    types::{self, Deployment},
-};
+use caxton_api::types::{self, Deployment};
 use caxton_capabilities::{
-    Address, EntityTerms, Environment, Grant, Name, Reason, Refusal, Schedule, SignedManifest,
-    Triggers,
+    Address, EntityTerms, Environment, Grant, Name, Refusal, Schedule, SignedManifest, Triggers,
     environment::digests,
     triggers::{SCHEDULES_MAX, TOPICS_MAX},
 };
@@ -25,7 +21,7 @@ use super::{
     extract::{Caller, name, shown},
     permit::{HandlerContext, Permitted},
     problem::{Answer, Failure},
-    token_rights::{Needs, accepts, rights, widened},
+    token_rights::{accepts, rights},
 };
 
 /// Longest `source`, in characters.
@@ -33,57 +29,7 @@ const SOURCE_CHARS_MAX: usize = 200;
 /// Most services of an agent; each is an entry in the node's directory.
 const SERVICES_MAX: usize = 64;
 
-/// Refuses a new version that needs more rights than the current one, unless the request grants them.
-pub(super) async fn refuse_widened(
-    node: &Permitted,
-    new: &registry::Deployment,
-    imports: Vec<String>,
-) -> Answer<()> {
-    let Ok(record) = node.tree.registry.get(new.address.clone()).await else {
-        return Ok(());
-    };
-    let Some(old) = record.current_version() else {
-        return Ok(());
-    };
-    let had = match node.wasm.program(old.program).await {
-        Ok(program) => program.imports().to_vec(),
-        // SECURITY: the imports of a deleted program are unknown, so every import of the new one counts as new.
-        Err(_) => Vec::new(),
-    };
-    let needs = |limits, protocols: &[Protocol], services: &[Name], rights, imports| Needs {
-        address: &new.address,
-        limits: node.wasm.effective_limits(limits),
-        protocols: protocols.iter().map(ToString::to_string).collect(),
-        services: services.iter().cloned().collect(),
-        rights,
-        imports,
-    };
-    let topics = new.triggers.topics.difference(&old.triggers.topics);
-    let topics: Vec<String> = topics
-        .map(|topic| format!("a new topic: `{topic}`"))
-        .collect();
-    let old = needs(&old.limits, &old.protocols, &old.services, &old.rights, had);
-    let new = needs(
-        &new.limits,
-        &new.protocols,
-        &new.services,
-        &new.rights,
-        imports,
-    );
-    let more = widened(old, new).into_iter().map(|one| one.to_string());
-    let more: Vec<String> = more.chain(topics).collect();
-    if more.is_empty() {
-        return Ok(());
-    }
-    let detail = "the new version needs more rights than the current one: permit them with --grant, or `grant` in the body of a request";
-    let findings = more.iter().map(|one| format!("+ {one}")).collect();
-    Err(Failure::new(codes::CONFLICT, detail)
-        .reason(Reason::NeedsGrant)
-        .findings(findings))
-}
-
-/// The deployment for the registry, and the imports of its program. The program is checked last, because that costs
-/// most.
+/// The deployment for the registry, from a `body` with all settings. The program is checked last, because that costs most.
 pub(super) async fn checked(
     context: &HandlerContext,
     caller: &Caller,
@@ -91,7 +37,7 @@ pub(super) async fn checked(
     address: Address,
     body: Deployment,
     manifest: Result<Option<DeployerManifest>, NotSigned>,
-) -> Answer<(registry::Deployment, Vec<String>)> {
+) -> Answer<registry::Deployment> {
     let source = source(body.source.as_deref().unwrap_or(&body.program))?;
     node.wasm.check_limits(&body.limits)?;
     let environment = environment(body.environment.clone())?;
@@ -106,7 +52,7 @@ pub(super) async fn checked(
         .map_err(Failure::invalid)?;
     let signed = signed_fields(&body, &environment, &triggers, entities, manifest)?;
     let rights = rights(context, caller, &address.tenant, body.rights.clone()).await?;
-    let accepts = accepts(body.accepts.clone())?;
+    let accepts = accepts(body.accepts.clone().map(Into::into))?;
     let protocols = body.protocols.as_deref().map(protocols).transpose()?;
     let services = body.services.as_deref().map(services).transpose()?;
     let resolved = resolved(caller, node, &body).await?;
@@ -136,7 +82,7 @@ pub(super) async fn checked(
         .collect();
     limits.extend(body.limits);
     node.wasm.check_limits(&limits)?;
-    let deployment = registry::Deployment {
+    Ok(registry::Deployment {
         address,
         by: node.principal().clone(),
         program: resolved.digest,
@@ -155,8 +101,7 @@ pub(super) async fn checked(
         card,
         canary,
         force: body.force,
-    };
-    Ok((deployment, imports))
+    })
 }
 
 /// The program of a deployment. If it was uploaded to another node, it is fetched from there.
@@ -318,7 +263,8 @@ pub(super) fn services(words: &[String]) -> Answer<Vec<Name>> {
 }
 
 fn triggers(body: &Deployment, now_ms: u64) -> Answer<Triggers> {
-    if body.schedules.len() > SCHEDULES_MAX || body.topics.len() > TOPICS_MAX {
+    let topics = body.topics.as_deref().unwrap_or_default();
+    if body.schedules.len() > SCHEDULES_MAX || topics.len() > TOPICS_MAX {
         return Err(Failure::invalid(format!(
             "at most {SCHEDULES_MAX} schedules and {TOPICS_MAX} topics are permitted"
         )));
@@ -333,7 +279,7 @@ fn triggers(body: &Deployment, now_ms: u64) -> Answer<Triggers> {
     };
     Ok(Triggers {
         schedules: body.schedules.iter().map(schedule).collect::<Answer<_>>()?,
-        topics: (body.topics.iter())
+        topics: (topics.iter())
             .map(|text| name("topic", text))
             .collect::<Answer<_>>()?,
     })

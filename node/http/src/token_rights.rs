@@ -1,17 +1,13 @@
-//! Rights of an agent's capability token, which are never more than its deployer's; and what a new version needs
-//! beyond the current one.
+//! Rights of an agent's capability token, which are never more than its deployer's; and the messages that it accepts.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    iter::once,
-};
+use std::iter::once;
 
 use caxton_access::state::Access;
 use caxton_actors::{gateway::SENDERS_MAX, ports::Accepts};
-use caxton_api::{codes, types};
+use caxton_api::types;
 use caxton_capabilities::{
-    Action, Address, Contents, ExternalKind, Grant, Moment, Name, Pattern, PolicyAction, Rate,
-    Reason, Refusal, ResourceId, Rights, TenantId, Widened, widening,
+    Action, Address, ExternalKind, Grant, Pattern, PolicyAction, Rate, Reason, Refusal, ResourceId,
+    Rights, TenantId,
 };
 use caxton_runtime::external::reaches;
 
@@ -20,19 +16,6 @@ use super::{
     permit::{HandlerContext, RequestedAction},
     problem::{Answer, Failure},
 };
-
-/// Interfaces of WASI that give a program nothing that needs consent: clocks, random numbers, the agent's own log and
-/// environment.
-///
-/// SECURITY: those for files and sockets are closed: every call is refused.
-const WITHOUT_AUTHORITY: [&str; 6] = [
-    "wasi:cli/",
-    "wasi:clocks/",
-    "wasi:filesystem/",
-    "wasi:io/",
-    "wasi:random/",
-    "wasi:sockets/",
-];
 
 /// The requested rights in canonical form; absent: to send within the tenant.
 ///
@@ -62,17 +45,15 @@ pub(super) async fn rights(
     Ok(texts)
 }
 
-/// SECURITY: a rollback returns a right only on request, and a secret, model, tool or server only if the caller could
-/// grant it.
+/// SECURITY: a rollback returns a secret, model, tool or server only if the caller could grant it.
 ///
 /// # Errors
-/// The earlier version has a right that the current one lacks, and one of these does not hold.
+/// The earlier version has such a right, which the current one and the caller lack.
 pub(super) async fn check_returning(
     context: &HandlerContext,
     caller: &Caller,
     agent: &Address,
     [current, earlier]: [&[String]; 2],
-    is_granted: bool,
 ) -> Answer<()> {
     let parsed = |texts: &[String]| -> Vec<Grant> {
         texts.iter().filter_map(|text| text.parse().ok()).collect()
@@ -88,14 +69,7 @@ pub(super) async fn check_returning(
             check_grant(context, caller, &agent.tenant, grant).await?;
         }
     }
-    if is_granted || returning.is_empty() {
-        return Ok(());
-    }
-    let detail = "the earlier version has more rights than the current one: permit them with --grant, or `grant` in the body of a request";
-    let findings = returning.iter().map(|grant| format!("+ {grant}"));
-    Err(Failure::new(codes::CONFLICT, detail)
-        .reason(Reason::NeedsGrant)
-        .findings(findings.collect()))
+    Ok(())
 }
 
 async fn check_grant(
@@ -212,51 +186,6 @@ fn external_action(grant: &Grant, own: &TenantId) -> Option<RequestedAction> {
     ))
 }
 
-/// What a version of an agent needs from the node.
-pub(super) struct Needs<'a> {
-    pub(super) address: &'a Address,
-    /// All limits that apply to it.
-    pub(super) limits: BTreeMap<String, u64>,
-    pub(super) protocols: BTreeSet<String>,
-    pub(super) services: BTreeSet<Name>,
-    pub(super) rights: &'a [String],
-    pub(super) imports: Vec<String>,
-}
-
-/// What the new version needs beyond the old one, whether signed or not.
-pub(super) fn widened(old: Needs<'_>, new: Needs<'_>) -> Vec<Widened> {
-    let mut more = widening(&contents(old), &contents(new), |_all_are_set| None);
-    more.retain(|one| !matches!(one, Widened::Import(name) if is_without_authority(name)));
-    more
-}
-
-fn is_without_authority(import: &str) -> bool {
-    WITHOUT_AUTHORITY
-        .iter()
-        .any(|package| import.starts_with(package))
-}
-
-fn contents(needs: Needs<'_>) -> Contents {
-    // The texts were validated when they were requested.
-    let grants = needs.rights.iter().filter_map(|text| text.parse().ok());
-    Contents {
-        trust_domain: None,
-        address: needs.address.clone(),
-        program: [0; 32],
-        number: 1,
-        limits: needs.limits,
-        imports: needs.imports.into_iter().collect(),
-        protocols: needs.protocols,
-        services: needs.services,
-        rights: Rights::try_new(grants).ok(),
-        // Another environment is not wider authority.
-        environment: BTreeMap::new(),
-        triggers: None,
-        entities: None,
-        signed_at: Moment::EPOCH,
-    }
-}
-
 /// Parses the restrictions on accepted messages.
 pub(super) fn accepts(asked: Option<types::Accepts>) -> Answer<Accepts> {
     let asked = asked.unwrap_or_default();
@@ -305,44 +234,6 @@ mod tests {
 
     fn texts(all: &[&str]) -> Vec<String> {
         all.iter().map(|text| (*text).to_owned()).collect()
-    }
-
-    #[test]
-    fn rights_beyond_the_current_version_are_listed() {
-        let address: Address = "acme/one".parse().unwrap();
-        let before = texts(&["send acme/*", "read acme/one"]);
-        let asked = texts(&["send acme/two", "read acme/two", "send other/one"]);
-        let needs = |rights, memory, imports: &[&str]| Needs {
-            address: &address,
-            limits: [("memory_bytes".to_owned(), memory)].into(),
-            protocols: BTreeSet::new(),
-            services: BTreeSet::new(),
-            rights,
-            imports: texts(imports),
-        };
-        let told = |old, new| -> Vec<String> {
-            widened(old, new).iter().map(ToString::to_string).collect()
-        };
-        let (log, both) = (
-            &["caxton:agent/log"],
-            &["caxton:agent/log", "caxton:agent/kv"],
-        );
-        assert_eq!(
-            told(needs(&before, 1, log), needs(&asked, 2, both)),
-            [
-                "a higher limit: `memory_bytes` is 2, was 1",
-                "a new import: `caxton:agent/kv`",
-                "a new right: `send other/one`",
-                "a new right: `read acme/two`",
-            ]
-        );
-        let none: [String; 0] = [];
-        let clock = &["caxton:agent/log", "wasi:clocks/wall-clock@0.2.12"];
-        assert_eq!(told(needs(&[], 1, log), needs(&[], 1, clock)), none);
-        let outside = &["caxton:agent/log", "wasi:http/outgoing-handler@0.2.12"];
-        assert_eq!(told(needs(&[], 1, log), needs(&[], 1, outside)).len(), 1);
-        assert_eq!(told(needs(&before, 2, both), needs(&before, 1, log)), none);
-        assert_eq!(told(needs(&[], 1, log), needs(&before, 1, log)).len(), 2);
     }
 
     #[test]

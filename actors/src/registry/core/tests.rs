@@ -3,7 +3,7 @@ use uuid::Uuid;
 
 const KEPT: usize = 20;
 
-fn deployment(program: u8) -> Deployment {
+pub(in crate::registry) fn deployment(program: u8) -> Deployment {
     Deployment {
         idle_after_ms: None,
         card: Card::default(),
@@ -90,6 +90,17 @@ fn each_changed_variable_is_named_and_a_rollback_restores_it() {
     let restored = back.record.current_version().unwrap();
     assert_eq!(restored.environment["CITY"], "Graz");
     assert_eq!(back.changes.len(), 3);
+}
+
+#[test]
+fn deployment_leaves_a_stopped_agent_stopped() {
+    let mut first = deployment(1).plan(None, 5, KEPT, id).unwrap().record;
+    first.desired = Desired::Stopped;
+    let second = deployment(2)
+        .plan(Some(&first), 9, KEPT, id)
+        .unwrap()
+        .record;
+    assert_eq!((second.current, second.desired), (2, Desired::Stopped));
 }
 
 #[test]

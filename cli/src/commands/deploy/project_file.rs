@@ -57,7 +57,7 @@ pub(crate) struct ProjectFile {
     pub(super) topics: Vec<String>,
     pub(super) schedules: BTreeMap<String, Schedule>,
     pub(super) entities: Option<EntitySettings>,
-    /// 0 for `never`. If it is absent, the agent keeps that of its current version.
+    /// 0 for `never`.
     pub(super) idle_after_ms: Option<u64>,
     pub(super) journal: Option<bool>,
     pub(super) description: Option<String>,
@@ -432,6 +432,16 @@ signed = true
             let of_entities = file.entities.and_then(|settings| settings.idle_after_ms);
             assert_eq!((file.idle_after_ms, of_entities), expected);
         }
+    }
+
+    #[test]
+    fn journal_is_true_or_false() {
+        let parsed = |line| ProjectFile::parse(&format!("program = 'a'\n{line}")).ok();
+        let lines = ["", "journal = true", "journal = 'yes'"];
+        assert_eq!(
+            lines.map(|line| parsed(line).map(|file| file.journal)),
+            [Some(None), Some(Some(true)), None]
+        );
     }
 
     #[test]

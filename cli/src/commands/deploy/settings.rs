@@ -1,15 +1,10 @@
-//! The settings of a deployment: those of the current version or of a project file, with the changes that flags name.
-
-mod current;
-mod journal;
+//! Converts flags and a project file to the settings that a deployment names. The node keeps the others.
 
 use std::collections::BTreeMap;
 
-use caxton_api::types::{Accepts, Deployment, EntitySettings, Schedule};
+use caxton_api::types::{AcceptsChange, Deployment, EntitySettings, Schedule};
 use caxton_capabilities::{Environment, environment::is_variable};
 
-pub(super) use self::current::{Kept, deploy_keeping};
-use self::journal::{check_journal, set_journal};
 use super::{env_file, project_file::ProjectFile};
 use crate::{
     args::{Expiry, SettingFlags, TypedVariable},
@@ -93,81 +88,104 @@ impl Overrides {
         Ok(self)
     }
 
-    /// The settings of `base` with these changes.
+    /// The changes that the flags name, except the settings of entities.
     ///
     /// # Errors
-    /// The variables together are too many or too long.
-    fn apply(&self, base: Deployment) -> Result<Deployment, CliError> {
-        let mut limits = base.limits;
-        limits.extend(self.limits.clone());
-        if self.flags.journal || self.flags.no_journal {
-            check_journal(&self.limits, self.flags.journal)?;
-            set_journal(&mut limits, self.flags.journal);
-        }
-        let before = base.environment.filter(|_| !self.clears_environment);
-        let mut environment = before.unwrap_or_default();
-        environment.extend(self.environment.clone());
-        let environment = Environment::try_new(environment)
+    /// The variables are too many or too long.
+    pub(super) fn patch(&self) -> Result<Deployment, CliError> {
+        let flags = &self.flags;
+        let environment = Environment::try_new(self.environment.clone())
             .map_err(|error| deployer::invalid("the environment", &error))?
             .into_variables();
-        let flags = &self.flags;
-        let accepts = base.accepts.unwrap_or_default();
-        let rate = flags.accept_rate.clone().or(accepts.rate);
-        let accepts = Accepts {
-            senders: replaced(Some(accepts.senders), &flags.accept_from).unwrap_or_default(),
-            performatives: replaced(Some(accepts.performatives), &flags.accept).unwrap_or_default(),
-            rate: rate.filter(|rate| !rate.is_empty()),
-            signed: accepts.signed || flags.accept_signed,
+        let mut unset = Unset::default();
+        unset.when(self.clears_environment, "environment");
+        unset.when(self.schedules.is_some(), "schedules");
+        unset.when(flags.no_entities, "entities");
+        let accepts = AcceptsChange {
+            senders: unset.list("accepts.senders", &flags.accept_from),
+            performatives: unset.list("accepts.performatives", &flags.accept),
+            rate: unset.text("accepts.rate", flags.accept_rate.as_deref()),
+            signed: flags.accept_signed.then_some(true),
         };
-        let given =
-            |flag: &Option<String>, before| flag.clone().or(before).filter(|text| !text.is_empty());
-        let description = given(&flags.description, base.description);
-        let is_removed = flags.description.as_deref() == Some("");
-        let input_schema = given(
-            &flags.input_schema,
-            base.input_schema.filter(|_| !is_removed),
-        );
         Ok(Deployment {
-            limits,
-            protocols: replaced(base.protocols, &flags.protocols),
-            services: replaced(base.services, &flags.services),
-            topics: replaced(Some(base.topics), &flags.topics).unwrap_or_default(),
-            schedules: self.schedules.clone().unwrap_or(base.schedules),
-            entities: entities(base.entities, flags)?,
-            idle_after_ms: flags.idle_after.or(base.idle_after_ms),
-            description,
-            input_schema,
-            rights: replaced(base.rights, &flags.rights),
-            accepts: (accepts != Accepts::default()).then_some(accepts),
+            limits: self.limits.clone(),
+            journal: (flags.journal || flags.no_journal).then_some(flags.journal),
+            protocols: unset.list("protocols", &flags.protocols),
+            services: unset.list("services", &flags.services),
+            topics: unset.list("topics", &flags.topics),
+            rights: unset.list("rights", &flags.rights),
+            description: unset.text("description", flags.description.as_deref()),
+            input_schema: unset.text("input_schema", flags.input_schema.as_deref()),
+            schedules: self.schedules.clone().unwrap_or_default(),
+            entities: flags.entities.then(EntitySettings::default),
+            idle_after_ms: flags.idle_after,
+            accepts: (accepts != AcceptsChange::default()).then_some(accepts),
             environment: (!environment.is_empty()).then_some(environment),
+            unset: unset.0,
             ..Deployment::default()
+        })
+    }
+
+    /// Adds the settings of entities to a complete deployment. They come last, because they must not turn entities on.
+    ///
+    /// # Errors
+    /// Flags name such settings, and the deployment has no entities.
+    pub(super) fn with_entity_settings(
+        &self,
+        complete: Deployment,
+    ) -> Result<Deployment, CliError> {
+        let flags = &self.flags;
+        let Some(before) = complete.entities else {
+            if flags.entities_max.is_some() || flags.expire_after.is_some() {
+                let what = "--entities-max and --expire-after need an agent with entities";
+                return Err(
+                    CliError::new(&explain::USAGE, Exit::Usage, what).repeat_with("--entities")
+                );
+            }
+            return Ok(complete);
+        };
+        let entities = Some(EntitySettings {
+            max: flags.entities_max.or(before.max),
+            idle_after_ms: (flags.idle_after.filter(|ms| *ms > 0)).or(before.idle_after_ms),
+            expire_after_ms: (flags.expire_after)
+                .map_or(before.expire_after_ms, |Expiry(after)| after.map(millis)),
+        });
+        Ok(Deployment {
+            entities,
+            ..complete
         })
     }
 }
 
-/// The settings of entities, with those that flags change.
-fn entities(
-    before: Option<EntitySettings>,
-    flags: &SettingFlags,
-) -> Result<Option<EntitySettings>, CliError> {
-    let enabled = before.or_else(|| flags.entities.then(EntitySettings::default));
-    let Some(before) = enabled.filter(|_| !flags.no_entities) else {
-        if flags.entities_max.is_some() || flags.expire_after.is_some() {
-            let what = "--entities-max and --expire-after need an agent with entities";
-            return Err(CliError::new(&explain::USAGE, Exit::Usage, what).repeat_with("--entities"));
-        }
-        return Ok(None);
-    };
-    Ok(Some(EntitySettings {
-        max: flags.entities_max.or(before.max),
-        idle_after_ms: flags
-            .idle_after
-            .filter(|ms| *ms > 0)
-            .or(before.idle_after_ms),
-        expire_after_ms: flags
-            .expire_after
-            .map_or(before.expire_after_ms, |Expiry(after)| after.map(millis)),
-    }))
+/// The settings that flags return to their defaults, by an empty value.
+#[derive(Default)]
+struct Unset(Vec<String>);
+
+impl Unset {
+    fn when(&mut self, is_unset: bool, setting: &str) {
+        self.0.extend(is_unset.then(|| setting.to_owned()));
+    }
+
+    fn list(&mut self, setting: &str, flags: &[String]) -> Option<Vec<String>> {
+        let named: Vec<String> = flags
+            .iter()
+            .filter(|text| !text.is_empty())
+            .cloned()
+            .collect();
+        self.when(named.is_empty() && !flags.is_empty(), setting);
+        (!named.is_empty()).then_some(named)
+    }
+
+    fn text(&mut self, setting: &str, flag: Option<&str>) -> Option<String> {
+        self.when(flag == Some(""), setting);
+        flag.filter(|text| !text.is_empty()).map(str::to_owned)
+    }
+}
+
+/// [`Deployment::merge`], whose errors are those of the input.
+pub(super) fn merge(base: Deployment, patch: Deployment) -> Result<Deployment, CliError> {
+    base.merge(patch)
+        .map_err(|why| CliError::new(&explain::INPUT, Exit::Usage, why))
 }
 
 /// Parses `NAME=CRON [ZONE]`. The node checks the expression and the zone.
@@ -191,19 +209,6 @@ fn schedule(text: &str) -> Result<(String, Schedule), CliError> {
     Ok((name.trim().to_owned(), Schedule { cron, time_zone }))
 }
 
-/// The list that flags name, or else the one before. A single empty value resets the list to its default.
-fn replaced(before: Option<Vec<String>>, flags: &[String]) -> Option<Vec<String>> {
-    if flags.is_empty() {
-        return before;
-    }
-    let named: Vec<String> = flags
-        .iter()
-        .filter(|text| !text.is_empty())
-        .cloned()
-        .collect();
-    (!named.is_empty()).then_some(named)
-}
-
 /// Converts limits as written to the units of the node.
 async fn resolved(
     app: &App,
@@ -219,7 +224,7 @@ async fn resolved(
     Ok(resolved)
 }
 
-/// The settings of a project, with those that flags change.
+/// The settings of a project.
 ///
 /// # Errors
 /// A limit is not valid, or there are too many variables.
@@ -227,28 +232,26 @@ pub(super) async fn of_project(
     app: &App,
     client: &Client,
     file: &ProjectFile,
-    overrides: &Overrides,
 ) -> Result<Deployment, CliError> {
-    let mut limits = resolved(app, client, &file.limits).await?;
-    if let Some(has_journal) = file.journal {
-        check_journal(&limits, has_journal)?;
-        set_journal(&mut limits, has_journal);
-    }
-    overrides.apply(Deployment {
-        limits,
+    let environment = Environment::try_new(file.environment.clone())
+        .map_err(|error| deployer::invalid("the environment", &error))?;
+    let settings = Deployment {
+        limits: resolved(app, client, &file.limits).await?,
+        journal: file.journal,
         protocols: file.protocols.clone(),
         services: file.services.clone(),
         rights: file.rights.clone(),
-        topics: file.topics.clone(),
+        topics: Some(file.topics.clone()),
         schedules: file.schedules.clone(),
         entities: file.entities,
         idle_after_ms: file.idle_after_ms,
         description: file.description.clone(),
         input_schema: file.input_schema.clone(),
-        accepts: Some(file.accepts.clone()),
-        environment: Some(file.environment.clone()),
+        accepts: Some(file.accepts.clone().into()),
+        environment: Some(environment.into_variables()),
         ..Deployment::default()
-    })
+    };
+    merge(Deployment::default(), settings)
 }
 
 #[cfg(test)]

@@ -79,7 +79,7 @@ fn agents() -> Vec<Operation> {
             .json::<Agent>(200, "The agent"),
         put("deploy_agent", AGENT)
             .doc(
-                "Deploys an agent: creates it, or updates it to the state in the body.\n\n\
+                "Deploys an agent: creates it, or changes its program and the settings that the body names.\n\n\
                  Repeating the request changes nothing. A new version first runs a trial: an \
                  instance is started and receives a health message. The current version stays in \
                  use until the trial has passed.",

@@ -2,13 +2,9 @@
 
 use std::fs;
 
-use caxton_api::types::{Agent, AgentSettings, Change, LimitInfo};
-use caxton_capabilities::Address;
+use caxton_api::types::{Accepts, AgentSettings};
 
-use super::{
-    current::{is_lost, repeated, reported},
-    *,
-};
+use super::*;
 
 fn words(text: &str) -> Vec<String> {
     text.split_whitespace().map(str::to_owned).collect()
@@ -58,31 +54,27 @@ fn current() -> AgentSettings {
         schedules: BTreeMap::new(),
         topics: Vec::new(),
         entities: None,
+        idle_after_ms: 9,
     }
 }
 
-fn agent() -> Address {
-    "acme/billing".parse().unwrap()
+/// The current settings with the changes of the flags.
+fn applied(overrides: &Overrides) -> Result<Deployment, CliError> {
+    let kept = Deployment::of_settings(current(), &"acme".parse().unwrap());
+    overrides.with_entity_settings(merge(kept, overrides.patch()?)?)
 }
 
 #[test]
-fn deployment_without_flags_repeats_the_current_settings() {
-    let sent = Overrides::default()
-        .apply(repeated(current(), &agent()))
-        .unwrap();
-    let current = current();
-    assert_eq!(sent.limits, current.limits);
-    assert_eq!(sent.protocols, Some(current.protocols));
-    assert_eq!(sent.services, Some(current.services));
-    assert_eq!(sent.rights, Some(current.rights));
-    assert_eq!(sent.accepts, current.accepts);
-    assert_eq!(sent.environment, Some(current.environment));
+fn deployment_without_flags_names_no_setting() {
+    let [sent, empty] = [Overrides::default().patch().unwrap(), Deployment::default()]
+        .map(|deployment| serde_json::to_value(deployment).unwrap());
+    assert_eq!(sent, empty);
 }
 
 #[test]
 fn idle_time_also_applies_to_entities_unless_it_is_never() {
     for (text, entities, expected) in [
-        (None, false, (None, None)),
+        (None, false, (Some(9), None)),
         (Some("2s"), false, (Some(2_000), None)),
         (Some("2s"), true, (Some(2_000), Some(2_000))),
         (Some("never"), true, (Some(0), None)),
@@ -93,45 +85,10 @@ fn idle_time_also_applies_to_entities_unless_it_is_never() {
             ..SettingFlags::default()
         };
         let overrides = Overrides::read(&flags).unwrap();
-        let sent = overrides.apply(repeated(current(), &agent())).unwrap();
+        let sent = applied(&overrides).unwrap();
         let of_entities = sent.entities.and_then(|settings| settings.idle_after_ms);
         assert_eq!((sent.idle_after_ms, of_entities), expected);
     }
-}
-
-#[test]
-fn default_rights_are_not_repeated_by_name() {
-    let settings = AgentSettings {
-        rights: vec!["send acme/*".to_owned()],
-        ..current()
-    };
-    assert_eq!(repeated(settings, &agent()).rights, None);
-}
-
-#[test]
-fn settings_that_an_earlier_release_reports_are_repeated() {
-    // Such a node reports no `settings`, and every limit.
-    let agent: Agent = serde_json::from_value(serde_json::json!({
-        "id": "agt_1", "tenant": "acme", "name": "billing", "state": "running", "version": 4, "sequence": 9,
-        "program": "sha256:a", "source": "billing.wasm", "owner": "operator:ann", "created_at": "", "deployed_at": "",
-        "node": "node-1", "mailbox": 0, "mailbox_max": 1024, "handled": 0, "failed": 0, "instances": 0,
-        "memory_bytes": 0, "cpu_us": 0, "services": ["money"], "protocols": ["request"],
-        "limits": {"cpu": 2000, "wall": 5000},
-    }))
-    .unwrap();
-    let limit = |name: &str, default: u64| LimitInfo {
-        name: name.to_owned(),
-        unit: "milliseconds".to_owned(),
-        default,
-        max: 60_000,
-        doc: String::new(),
-    };
-    let known = [limit("cpu", 1_000), limit("wall", 5_000)];
-    let sent = Overrides::default().apply(reported(agent, &known)).unwrap();
-    assert_eq!(sent.limits, BTreeMap::from([("cpu".to_owned(), 2_000)]));
-    assert_eq!(sent.services, Some(words("money")));
-    assert_eq!(sent.protocols, Some(words("request")));
-    assert_eq!((sent.rights, sent.accepts), (None, None));
 }
 
 #[test]
@@ -147,7 +104,7 @@ fn flags_change_only_what_they_name() {
         limits: BTreeMap::from([("cpu".to_owned(), 3_000)]),
         ..Overrides::read(&flags).unwrap()
     };
-    let sent = overrides.apply(repeated(current(), &agent())).unwrap();
+    let sent = applied(&overrides).unwrap();
     let limits = sent.limits.into_iter().collect::<Vec<_>>();
     assert_eq!(
         limits,
@@ -155,7 +112,7 @@ fn flags_change_only_what_they_name() {
     );
     assert_eq!(sent.services, Some(words("invoices ledger")));
     assert_eq!(sent.protocols, None);
-    let accepts = sent.accepts.unwrap();
+    let accepts = Accepts::from(sent.accepts.unwrap());
     assert_eq!(accepts.senders, words("acme/*"));
     assert_eq!(accepts.performatives, words("request"));
     assert!(accepts.signed);
@@ -173,7 +130,7 @@ fn empty_variable_removes_those_of_the_version_before() {
             ..SettingFlags::default()
         };
         let overrides = Overrides::read(&flags).unwrap();
-        overrides.apply(repeated(current(), &agent())).unwrap()
+        applied(&overrides).unwrap()
     };
     assert_eq!(sent(&[""]).environment, None);
     assert_eq!(sent(&[""]).services, Some(words("money")));
@@ -202,27 +159,4 @@ fn typed_variables_replace_those_of_files() {
         assert_eq!(error.exit, Exit::Usage);
         assert!(!format!("{error:?}").contains("hunter2"), "{error:?}");
     }
-}
-
-#[test]
-fn only_settings_that_no_flag_names_are_lost() {
-    let lost = |field: &str, to: Option<&str>, flags: &SettingFlags| {
-        let change = Change {
-            field: field.to_owned(),
-            from: Some("before".to_owned()),
-            to: to.map(str::to_owned),
-        };
-        is_lost(&change, flags)
-    };
-    let none = SettingFlags::default();
-    assert!(lost("services", None, &none));
-    assert!(!lost("idle_after_ms", None, &none));
-    assert!(lost("rights", Some("send acme/*"), &none));
-    assert!(!lost("program", Some("sha256:b"), &none));
-    assert!(!lost("services", Some("money"), &none));
-    let named = SettingFlags {
-        rights: vec!["send acme/*".to_owned()],
-        ..SettingFlags::default()
-    };
-    assert!(!lost("rights", Some("send acme/*"), &named));
 }
