@@ -52,6 +52,8 @@ pub struct Speech<'a> {
     pub conversation: Option<ConversationId>,
     /// The token that the runtime attached, verified under [`Trust::snapshot`], or the reason why it is missing.
     pub token: Result<&'a Verified, Refusal>,
+    /// Whether it answers a call. The receiver's runtime MUST pass it to the program only if that has asked the sender.
+    pub answers_call: bool,
 }
 
 impl Trust {
@@ -122,8 +124,9 @@ impl Trust {
 
     /// Decides whether `principal` holds `right` at `now`, for a message where one is sent.
     ///
-    /// An agent that sends to an agent needs both a policy that permits the message and a token that allows it. Answers
-    /// reach an operator or the node only where a request is waiting, and need no token.
+    /// An agent that sends to an agent needs both a policy that permits the message and a token that allows it; the reply to
+    /// a call needs a valid token, but none of its rights. Answers reach an operator or the node only where a request is waiting, and
+    /// need no token.
     ///
     /// # Errors
     /// The right is not held, or this copy is out of date; both are final for this copy.
@@ -314,6 +317,7 @@ fn allowed(
         performative: speech.said.performative.parse().ok(),
         bytes: u64::try_from(speech.said.bytes).ok(),
         conversation: speech.conversation,
+        answers_call: speech.answers_call,
         // A clock outside all calendars allows nothing.
         ..Request::new(right, Moment::of(now).ok_or(Refusal::NoToken)?)
     };

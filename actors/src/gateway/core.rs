@@ -203,6 +203,7 @@ fn authorize(
         said: route_request.said(),
         conversation: route_request.conversation,
         token: token.as_ref().map_err(Clone::clone),
+        answers_call: route_request.answers_call,
     };
     let right = Right::send(route_request.receiver);
     by.trust

@@ -113,3 +113,19 @@ async fn operator_cannot_pass_a_forbid_with_a_pattern_or_a_classified_secret() -
         .iter()
         .try_for_each(|command| site.refuses(command, "not permitted"))
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reply_to_a_call_needs_no_right_to_send() -> Result<()> {
+    let site = Site::with("").await?;
+    site.sh("caxton agent deploy demo:script --name caller; caxton agent deploy demo:script --name shop --right 'http GET URL/*'")?;
+    let send = "caxton message send --wait -q --to";
+    assert_eq!(
+        site.sh(&format!("{send} caller --content 'ask shop say hello'"))?,
+        "hello"
+    );
+    let denied = site.sh(&format!(
+        "{send} caller --content 'ask shop send caller add n'"
+    ))?;
+    assert!(denied.contains("no right covers"), "{denied}");
+    Ok(())
+}

@@ -65,6 +65,7 @@ impl AgentHost {
         let gateway = &self.node.gateway;
         let permitted = gateway
             .may_send(&route_request)
+            .and_then(|()| self.require_right_unless_asked(&route_request))
             .and_then(|()| gateway.may_publish(&route_request, &subscribers));
         permitted.map_err(|refusal| {
             if gateway.is_caused_by_node(&route_request, &refusal) {
@@ -84,15 +85,34 @@ impl AgentHost {
         Ok(id.to_string())
     }
 
+    /// SECURITY: the answer to a call needs no right, and a program can write the label of one. So it does need the right unless its
+    /// receiver is the caller of this reaction: otherwise it could fill the dead letters of any agent.
+    fn require_right_unless_asked(&self, request: &RouteRequest<'_>) -> Result<(), Refusal> {
+        if !request.answers_call || self.call_of(request.receiver).is_some() {
+            return Ok(());
+        }
+        let unasked = RouteRequest {
+            answers_call: false,
+            ..*request
+        };
+        match self.node.gateway.may_send(&unasked) {
+            Err(denied @ Refusal::Denied(_)) => Err(denied),
+            // The receiver's terms do not apply to answers.
+            _ => Ok(()),
+        }
+    }
+
+    /// The id of the message that this reaction handles, if it is a call of `caller`.
+    fn call_of(&self, caller: &Principal) -> Option<MessageId> {
+        let asked = self.authority.envelope()?;
+        (!asked.callers.is_empty() && asked.sender == *caller).then_some(asked.id)
+    }
+
     /// Whether a message answers a call, by its label or by the id of its request.
     fn answers_call(&self, receiver: &Principal, message: &Outgoing) -> bool {
         let named = message.in_reply_to.as_deref();
-        let is_call =
-            |asked: &envelope::Envelope| !asked.callers.is_empty() && asked.sender == *receiver;
         labels::answered_call(receiver, named).is_some()
-            || (self.authority.envelope()).is_some_and(|asked| {
-                is_call(&asked) && named.is_some_and(|id| id.parse() == Ok(asked.id))
-            })
+            || (self.call_of(receiver).zip(named)).is_some_and(|(call, id)| id.parse() == Ok(call))
     }
 
     /// The subscribers of a publication, if their copies are within the limits of the reaction.
