@@ -14,6 +14,7 @@
 //! entity needs no restart: after a crash it is activated again from the ledger. The price: `caxton node actors` does not list them.
 //!
 //! - `active`: the table of a shard's active entities; activation and eviction
+//! - `pauses`: the periods that do not count towards expiry.
 //! - `task`: owns the actor of one entity
 //! - `instances`: shares the node's instances among entities and tenants
 //! - `upkeep`: finds idle, due and expired entities
@@ -26,6 +27,7 @@
 mod active;
 mod deletion;
 mod instances;
+mod pauses;
 mod restore;
 mod task;
 mod topics;

@@ -10,7 +10,7 @@ use std::{
 use caxton_capabilities::{EntityId, EntityTerms};
 use tokio::time::Instant;
 
-use super::{Activation, task};
+use super::{Activation, pauses::ExpiryPauses, task};
 use crate::{
     gateway::{AgentPort, Gateway},
     own_keys::OwnKeys,
@@ -50,6 +50,7 @@ pub(super) struct Cursors {
     epoch: u64,
     /// The version at the last tick, and since when it is current.
     version: Option<(u64, u64)>,
+    pauses: ExpiryPauses,
 }
 
 impl Gateway {
@@ -69,35 +70,37 @@ impl Gateway {
                 port.request_eviction();
             }
         }
-        let runs = shard.desired() == Desired::Running
-            && shard.home.is_open()
+        if shard.home.is_open()
             && !shard.is_moving()
-            && !self.is_draining();
-        if let Some(terms) = shard.version().entities.filter(|_| runs)
-            && let Err(error) = self.read_indexes(shard, &terms)
+            && !self.is_draining()
+            && let Err(error) = self.read_indexes(shard)
         {
             // The ledger reports its failure, and the next tick reads the same pages.
             tracing::debug!(shard = %shard.address, %error, "the indexes of entities were not read");
         }
     }
 
-    fn read_indexes(&self, shard: &Arc<AgentPort>, terms: &EntityTerms) -> Result<(), LedgerError> {
+    fn read_indexes(&self, shard: &Arc<AgentPort>) -> Result<(), LedgerError> {
         let (entities, now_ms) = (&shard.entities, unix_ms(self.now()));
         let cursors = &mut *entities
             .cursors
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
-        // The entities of a frozen or revoked agent can do nothing, and cannot be kept from expiring.
-        if (self.parts().trust.now().snapshot())
-            .stops(&shard.address, shard.version().number)
-            .is_some()
-        {
+        let version = shard.version();
+        let is_held = (self.parts().trust.now().snapshot())
+            .stops(&shard.address, version.number)
+            .is_some();
+        // Entities that cannot be reached can do nothing, and cannot be kept from expiring.
+        let usable = (version.entities).filter(|_| shard.desired() == Desired::Running && !is_held);
+        let never_expire = (version.entities).is_some_and(|terms| terms.expire_after_ms.is_none());
+        let is_paused = usable.is_none() && !never_expire;
+        cursors.pauses.note(self, shard, is_paused, now_ms)?;
+        let Some(terms) = &usable else {
             return Ok(());
-        }
+        };
         if mem::replace(&mut cursors.epoch, self.epoch()) != cursors.epoch {
             entities.request_search();
         }
-        let version = shard.version();
         let current_since_ms = match cursors.version {
             Some((number, ms)) if number == version.number => ms,
             Some(_) => now_ms,
@@ -130,7 +133,9 @@ impl Gateway {
                 use_stored_every_ms(terms)
             };
             let imprecision = every_ms + EntityRecord::USED_PRECISION_MS;
-            let since_ms = now_ms.saturating_sub(ms).saturating_sub(imprecision);
+            let since_ms = cursors
+                .pauses
+                .unused_since(now_ms, ms.saturating_add(imprecision));
             let unused = self.next_page(
                 shard,
                 EntityQuery::UnusedSince(since_ms),

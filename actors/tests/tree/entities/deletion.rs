@@ -176,13 +176,17 @@ async fn only_entities_without_use_and_timers_expire() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn entities_of_a_stopped_or_revoked_agent_expire_only_after_its_release() {
+async fn time_of_a_stop_or_revocation_does_not_count_towards_expiry() {
     let terms = EntityTerms {
         expire_after_ms: Some(3_600_000),
         ..BRIEF
     };
     for is_stopped in [true, false] {
-        let site = Site::new(terms).await;
+        let site = Site::new(EntityTerms {
+            expire_after_ms: Some(10 * 3_600_000),
+            ..BRIEF
+        })
+        .await;
         site.deploy_with("acme/plain", 1, Some(terms)).await;
         let gateway = &site.tree.gateway;
         let other = gateway
@@ -199,22 +203,30 @@ async fn entities_of_a_stopped_or_revoked_agent_expire_only_after_its_release() 
             })
             .await;
         }
-        // Two expiries in another agent enclose a whole round of the upkeep.
-        for _ in 0..2 {
-            site.run("plain/bob", &[add("n")], AtLeastOnce).await;
-            until("it is evicted", || {
-                gateway.entity_summary(&other).active == 0
-            })
-            .await;
-            site.advance_clock(3 * 3_600);
-            until("it expires", || gateway.entity_summary(&other).count == 0).await;
-        }
+        // Each round takes three hours. Two expiries in another agent enclose a whole round of the upkeep.
+        let pass_rounds = async |count| {
+            for _ in 0..count {
+                site.run("plain/bob", &[add("n")], AtLeastOnce).await;
+                until("it is evicted", || {
+                    gateway.entity_summary(&other).active == 0
+                })
+                .await;
+                site.advance_clock(3 * 3_600);
+                until("it expires", || gateway.entity_summary(&other).count == 0).await;
+            }
+        };
+        pass_rounds(4).await;
         assert_eq!(site.ids(), ["ann"]);
+        let stored = site.store.kv_keys(site.shard("ann").id, "", None, 9);
+        assert_eq!(stored.unwrap(), ["\u{1}expiry-pauses"]);
         site.change_snapshot(|access| {
             access.revoked_agents.remove(&site.port().address);
         })
         .await;
         site.set(Desired::Running).await;
+        pass_rounds(2).await;
+        assert_eq!(site.ids(), ["ann"]);
+        site.advance_clock(12 * 3_600);
         until("it expires", || site.ids().is_empty()).await;
     }
 }
