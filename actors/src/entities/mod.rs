@@ -14,6 +14,7 @@
 //! entity needs no restart: after a crash it is activated again from the ledger. The price: `caxton node actors` does not list them.
 //!
 //! - `active`: the table of a shard's active entities; activation and eviction
+//! - `keys`: an operator's change of an entity's keys.
 //! - `pauses`: the periods that do not count towards expiry.
 //! - `task`: owns the actor of one entity
 //! - `instances`: shares the node's instances among entities and tenants
@@ -27,6 +28,7 @@
 mod active;
 mod deletion;
 mod instances;
+mod keys;
 mod pauses;
 mod restore;
 mod task;

@@ -1,4 +1,4 @@
-//! Cancels a timer or a subscription for an operator, also of an agent that is stopped.
+//! An operator's changes of an agent's timers, subscriptions and keys, which happen between its reactions. The agent may be stopped.
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,12 +15,12 @@ use crate::{
 /// How long a change from outside waits for the agent's running reaction.
 pub(crate) const REACTION_ENDS_WITHIN: Duration = Duration::from_secs(10);
 
-/// The timer or subscription was not cancelled.
+/// The change was not made.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum CancelError {
     /// A reaction of the agent has not ended in time.
     #[error(
-        "the agent is still handling a message, which may change its timers and subscriptions: try again"
+        "the agent is still handling a message, which may change its keys, timers and subscriptions: try again"
     )]
     Reacting,
     /// The ledger has failed.
@@ -38,10 +38,11 @@ impl Gateway {
         port: &Arc<AgentPort>,
         name: &str,
     ) -> Result<bool, CancelError> {
-        self.between_reactions(port, || {
+        let name = name.to_owned();
+        self.between_reactions(port, move |gateway, port| {
             let timers = port.timers();
-            let mut edit = timers.edit(timers.moment(unix_ms(self.now()))?)?;
-            Ok(edit.cancel(name)?.then(|| edit.finish()))
+            let mut edit = timers.edit(timers.moment(unix_ms(gateway.now()))?)?;
+            Ok(edit.cancel(&name)?.then(|| edit.finish()))
         })
         .await
     }
@@ -56,35 +57,49 @@ impl Gateway {
         port: &Arc<AgentPort>,
         topic: &Topic,
     ) -> Result<bool, CancelError> {
-        self.between_reactions(port, || {
+        let topic = topic.clone();
+        self.between_reactions(port, move |_, port| {
             let mut writes = Writes::new();
             subscriptions::write(&[(topic.clone(), false)].into(), &mut writes);
-            Ok(port.subscribed().contains(topic).then_some(writes))
+            Ok(port.subscribed().contains(&topic).then_some(writes))
         })
         .await
+    }
+
+    /// Runs `write` while the agent does not react. A reaction that has read a key before would otherwise overwrite the change.
+    ///
+    /// # Errors
+    /// See [`CancelError`].
+    pub async fn write_keys<T: Send + 'static>(
+        &self,
+        port: &AgentPort,
+        write: impl Future<Output = Result<T, LedgerError>> + Send + 'static,
+    ) -> Result<T, CancelError> {
+        let locked = timeout(REACTION_ENDS_WITHIN, port.between_reactions()).await;
+        let lock = locked.map_err(|_elapsed| CancelError::Reacting)?;
+        // In a task, so that the agent waits for the commit also if the client does not.
+        let committed = self.0.tasks.spawn(async move {
+            let _lock = lock;
+            write.await
+        });
+        Ok(committed.await.unwrap_or(Err(LedgerError::Closed))?)
     }
 
     /// Commits changes of the runtime's keys, if there are any.
     async fn between_reactions(
         &self,
         port: &Arc<AgentPort>,
-        changes: impl FnOnce() -> Result<Option<Writes>, LedgerError>,
+        changes: impl FnOnce(&Self, &AgentPort) -> Result<Option<Writes>, LedgerError> + Send + 'static,
     ) -> Result<bool, CancelError> {
-        let locked = timeout(REACTION_ENDS_WITHIN, port.between_reactions()).await;
-        let lock = locked.map_err(|_elapsed| CancelError::Reacting)?;
-        let Some(writes) = changes()? else {
-            return Ok(false);
-        };
-        let settlement = port.settlement(Mark::None, writes);
-        let settled = port.home.ledger().settle(settlement);
-        let (gateway, port) = (self.clone(), Arc::clone(port));
-        // In a task, so that the agent waits for the commit also if the client does not.
-        let committed = self.0.tasks.spawn(async move {
-            let _lock = lock;
-            settled.await?;
-            subscriptions::load(&gateway, &port)
-        });
-        committed.await.unwrap_or(Err(LedgerError::Closed))?;
-        Ok(true)
+        let (gateway, owned) = (self.clone(), Arc::clone(port));
+        self.write_keys(port, async move {
+            let Some(writes) = changes(&gateway, &owned)? else {
+                return Ok(false);
+            };
+            let settlement = owned.settlement(Mark::None, writes);
+            owned.home.ledger().settle(settlement).await?;
+            subscriptions::load(&gateway, &owned).map(|_| true)
+        })
+        .await
     }
 }

@@ -29,6 +29,7 @@ use super::{
     permit::Permitted,
     plan::{Done, Plan},
     problem::{Answer, Failure},
+    timers::port,
 };
 
 pub(crate) async fn list_keys(call: &Call) -> Answer<Json<Page<StoredKey>>> {
@@ -124,7 +125,7 @@ pub(crate) async fn set_key(call: &Call) -> Answer<Plan<'_>> {
         Ok(Json(DryRun::new(effect)))
     };
     Ok(Plan::with_preview(preview, async move {
-        write(storage, &key, Some(value), expected).await?;
+        write(node, storage, &key, Some(value), expected).await?;
         let details = format!("{bytes} bytes in key {key}");
         let stored = StoredValue {
             key,
@@ -151,26 +152,40 @@ pub(crate) async fn delete_key(call: &Call) -> Answer<Plan<'_>> {
         Ok(Json(DryRun::new(effect)))
     };
     Ok(Plan::with_preview(preview, async move {
-        write(storage, &key, None, expected).await?;
+        write(node, storage, &key, None, expected).await?;
         Ok(Done::new(format!("key {key}"), StatusCode::NO_CONTENT))
     }))
 }
 
-/// Sets a key, or deletes it without a value.
+/// Sets a key, or deletes it without a value, between two reactions of its agent or entity.
 async fn write(
+    node: &Permitted,
     storage: Storage,
     key: &str,
     value: Option<Vec<u8>>,
     expected: KvExpected,
 ) -> Answer<()> {
-    let (ledger, agent) = (storage.ledger, storage.agent.id);
+    let (gateway, port) = (
+        &node.tree.gateway,
+        port(node, &storage.agent.address).await?,
+    );
+    let (ledger, agent, owned) = (storage.ledger, storage.agent.id, key.to_owned());
+    // The ledger queues a write when it is called, so the calls must be inside the futures.
     let written = match storage.entity {
         Some((id, _)) => {
-            ledger.entity_kv_write(EntityRef { agent, id }, key.to_owned(), value, expected)
+            let entity = EntityRef {
+                agent,
+                id: id.clone(),
+            };
+            let write = async move { ledger.entity_kv_write(entity, owned, value, expected).await };
+            gateway.write_entity_keys(&port, id, write).await?
         }
-        None => ledger.kv_write(agent, key.to_owned(), value, expected),
+        None => {
+            let write = async move { ledger.kv_write(agent, owned, value, expected).await };
+            gateway.write_keys(&port, write).await?
+        }
     };
-    check_written(written.await?, key)
+    check_written(written, key)
 }
 
 /// The size of a key's value, if the value is the expected one; none if the key does not exist.

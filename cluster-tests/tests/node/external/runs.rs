@@ -12,7 +12,7 @@ use caxton_cluster_tests::{
 use super::{Site, configure, contains, server::Server};
 use crate::node::{
     binary, encryption,
-    shell::{succeed, three_nodes},
+    shell::{command, succeed, three_nodes},
 };
 
 pub(super) const RIGHTS: &str =
@@ -429,5 +429,34 @@ async fn each_run_has_a_new_instance_and_other_random_numbers() -> Result<()> {
         numbers.extend(output.split_whitespace().take(2).map(str::to_owned));
     }
     assert_eq!(numbers.len(), 4);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn running_reaction_does_not_overwrite_the_change_of_an_operator() -> Result<()> {
+    let site = site("").await?;
+    let receivers = ["job", "job/ada"];
+    site.output(&site.begin("job/ada", "say created").await?, "succeeded").await?;
+    let (mut runs, mut writers) = (Vec::new(), Vec::new());
+    for to in receivers {
+        runs.push(site.begin(to, "add pens\nfetch GET URL/wait").await?);
+    }
+    site.server.until_waiting(2).await?;
+    for to in receivers {
+        let line = format!("caxton agent kv set default/{to} pens 100 -q");
+        writers.push(command(&site.home, &line)?.spawn()?);
+    }
+    // The permit of a write is audited right before it begins.
+    let permitted = "caxton audit list -o ndjson | grep -c kv-write || true";
+    until("both writes are permitted", async || {
+        Ok((site.sh(permitted)?.parse::<u32>()? >= 2).then_some(()))
+    })
+    .await?;
+    site.server.release();
+    for ((to, run), mut writer) in receivers.into_iter().zip(runs).zip(writers) {
+        assert!(writer.wait()?.success());
+        site.output(&run, "succeeded").await?;
+        assert_eq!(site.sh(&format!("caxton agent kv get default/{to} pens"))?, "100");
+    }
     Ok(())
 }
