@@ -474,6 +474,12 @@ fn drained_node_refuses_new_agents_and_keeps_existing_ones() -> Result<()> {
     let home = Home::new(binary())?;
     let node = home.start_node(&[])?;
     home.run(["agent", "deploy", "demo:echo"])?.expect(0)?;
+    let refused = home.run(["cluster", "drain"])?.expect(5)?;
+    ensure!(
+        refused.stderr.contains("agent unpin default/echo"),
+        "{refused:?}"
+    );
+    home.run(["agent", "stop", "echo"])?.expect(0)?;
     home.run(["cluster", "drain"])?.expect(0)?;
     ensure!(node.stop()?.success());
 
@@ -493,6 +499,35 @@ fn drained_node_refuses_new_agents_and_keeps_existing_ones() -> Result<()> {
     home.run(["cluster", "drain", "--undo"])?.expect(0)?;
     home.run(["agent", "deploy", "demo:ping"])?.expect(0)?;
     ensure!(node.stop()?.success());
+    Ok(())
+}
+
+#[test]
+fn node_leaves_only_after_its_pinned_agents_have_moved() -> Result<()> {
+    let home = Home::new(binary())?;
+    let first = home.start_node(&[])?;
+    let second = home.start_node(&["--join", &first.mesh_address()?])?;
+    healthy(&home, "node-2")?;
+    let run = |context: &str, line: &str| {
+        home.run(["--context", context].into_iter().chain(line.split(' ')))
+    };
+    run("node-2", "agent deploy demo:echo")?.expect(0)?;
+    run("node-2", "agent kv set echo order paid")?.expect(0)?;
+    let refused = run("dev", "cluster leave node-2 --yes")?.expect(5)?;
+    ensure!(
+        refused.stderr.contains("agent unpin default/echo"),
+        "{refused:?}"
+    );
+    run("dev", "agent unpin default/echo")?.expect(0)?;
+    run("dev", "cluster leave node-2 --yes")?.expect(0)?;
+    ensure!(second.wait()?.success());
+    ensure!(
+        run("dev", "agent kv get echo order")?
+            .expect(0)?
+            .text()
+            .trim()
+            == "paid"
+    );
     Ok(())
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use caxton_api::{
     paths,
-    types::{Agent, ClusterStatus, Member, Partition, PartitionCopy, counted},
+    types::{ClusterStatus, Member, Partition, PartitionCopy, counted},
 };
 use caxton_capabilities::Reason;
 use reqwest::Method;
@@ -156,7 +156,7 @@ async fn drain(
     let (method, state) = if undo {
         (Method::DELETE, "accepts new agents")
     } else {
-        (Method::POST, "accepts no new agents")
+        (Method::POST, "accepts no new agents, and is safe to stop")
     };
     let (node, path) = match member {
         Some(member) => (member.clone(), paths::fill(paths::NODE_DRAIN, &[&member])),
@@ -166,43 +166,7 @@ async fn drain(
         Ok(answer) => outcome(app, &answer, &format!("{node} {state}"))?,
         Err(error) => return Err(suggest_named(client, paths::MEMBERS, &node, error, LIST).await),
     }
-    if !undo {
-        remaining(app, client, &node).await;
-    }
     Ok(Exit::Ok)
-}
-
-/// Names what still runs on a drained node, and so would be interrupted if it stopped.
-async fn remaining(app: &App, client: &Client, node: &str) {
-    let agents: Vec<Agent> = client
-        .list(Request::get(paths::AGENTS), usize::MAX)
-        .await
-        .unwrap_or_default();
-    let (placed, pinned): (Vec<_>, Vec<_>) = agents
-        .iter()
-        .filter(|agent| agent.node == node)
-        .partition(|agent| agent.partition.is_some());
-    if let Some(first) = pinned.first() {
-        let (agents, first) = (
-            counted(pinned.len(), "pinned agent"),
-            format!("{}/{}", first.tenant, first.name),
-        );
-        app.terminal.hint(&sanitize(
-            &format!(
-                "  ! {agents} will stop with the node; to move one: caxton agent unpin {first}"
-            ),
-            false,
-        ));
-    }
-    if placed.is_empty() && agents.iter().any(|agent| agent.partition.is_some()) {
-        app.terminal
-            .hint("  all agents in partitions run on other nodes");
-    } else if !placed.is_empty() {
-        let agents = counted(placed.len(), "agent");
-        app.terminal.hint(&format!(
-            "  ! no other node can take over {agents} now: caxton cluster partitions"
-        ));
-    }
 }
 
 /// A partition with its copies in words.

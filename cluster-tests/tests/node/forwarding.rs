@@ -112,6 +112,7 @@ async fn every_node_serves_agents_of_the_whole_cluster() -> Result<()> {
     ensure!(moved.stderr.contains("`node-3`"), "{}", moved.stderr);
     // "This node is drained" is not about the node that the client asked.
     let drain = ["--context", "node-2", "cluster", "drain"];
+    one.control(paths::AGENT_STOP, "far").await?;
     home.run(drain)?.expect(0)?;
     let drained = ["agent", "deploy", "demo:echo", "--name", "more", "--node"];
     let drained = home.run([&drained[..], &["node-2"]].concat())?.expect(5)?;
@@ -121,6 +122,7 @@ async fn every_node_serves_agents_of_the_whole_cluster() -> Result<()> {
         drained.stderr
     );
     home.run([&drain[..], &["--undo"]].concat())?.expect(0)?;
+    one.control(paths::AGENT_START, "far").await?;
 
     one.control(paths::AGENT_STOP, "near").await?;
     assert_eq!(two.agent("near").await?.state, "stopped");

@@ -474,14 +474,13 @@ fn new_node_receives_programs_and_state_and_takes_over() -> Result<()> {
         ask_all(&operator, "chat", "add n", "1").await?;
         site.inject(Fault::Resize, 0).await?;
         site.until_healthy().await?;
+        site.run(0, &["agent", "unpin", "chat"])?;
         for machine in [1, 2] {
             site.run(machine, &["cluster", "leave", "--yes"])?;
             site.forget(machine)?;
             site.until_healthy().await?;
         }
-        // Pinned entities have left with their node, so their agent's name is free.
-        operator.deploy("chat", &script("set v 1")).await?;
-        ask_all(&operator, "chat", "add n", "1").await?;
+        ask_all(&operator, "chat", "add n", "2").await?;
         site.until_healthy().await?;
         site.run(0, &["cluster", "drain"])?;
         assert_eq!(machine_of(site, "kept").await?, 3);

@@ -114,9 +114,9 @@ fn commands_protect_an_agent_with_a_single_copy() -> Result<()> {
             "{}",
             refused.stderr
         );
-        let drained = site.run(1, &["cluster", "drain"])?;
+        let drained = site.try_run(1, &["cluster", "drain"])?;
         assert!(
-            drained.stderr.contains("take over 1 agent"),
+            drained.code == 5 && drained.stderr.contains("take over 1 agent"),
             "{}",
             drained.stderr
         );

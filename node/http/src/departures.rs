@@ -11,6 +11,7 @@ use caxton_partitions::health::{CopyState, Health};
 use super::{
     call::Call,
     cluster::part,
+    drain::refusal_for_pinned,
     extract::shown,
     join_tokens::ca,
     permit::Permitted,
@@ -178,6 +179,23 @@ fn refuse_loss_of_messages(node: &Permitted, cluster: &Cluster) -> Answer<()> {
     Err(Failure::new(caxton_api::codes::CONFLICT, detail))
 }
 
+/// Refuses to leave with pinned agents, whose keys and messages are only on this node.
+fn refuse_loss_of_agents(node: &Permitted) -> Answer<()> {
+    let ports = node.tree.gateway.routes().all();
+    let pinned = ports.iter().filter(|port| port.home.partition().is_none());
+    let mut pinned: Vec<_> = pinned.map(|port| port.address.clone()).collect();
+    pinned.sort_unstable();
+    let Some(first) = pinned.first() else {
+        return Ok(());
+    };
+    let detail = format!(
+        "node `{}` has the only copy of {}: unpin or delete each first",
+        node.about.name,
+        counted(pinned.len(), "pinned agent")
+    );
+    Err(refusal_for_pinned(detail, first, &pinned))
+}
+
 pub(crate) async fn leave_cluster(call: &Call) -> Answer<Plan<'_>> {
     let node = call.node()?;
     let cluster = part(node)?;
@@ -188,9 +206,12 @@ pub(crate) async fn leave_cluster(call: &Call) -> Answer<Plan<'_>> {
     refuse_loss_of_messages(node, cluster)?;
     let partitions = partitions(node)?;
     partitions.check_evacuation()?;
+    refuse_loss_of_agents(node)?;
     let name = node.about.name.as_str();
     Ok(Plan::new(departure(node, cluster, name), async move {
         partitions.evacuate().await?;
+        // An agent may have been deployed while the copies moved.
+        refuse_loss_of_agents(node).inspect_err(|_| partitions.service.set_leaving(false))?;
         if let Err(reason) = cluster.leave().await {
             partitions.service.set_leaving(false);
             return Err(Failure::new(caxton_api::codes::CONFLICT, reason));

@@ -436,7 +436,8 @@ async fn each_run_has_a_new_instance_and_other_random_numbers() -> Result<()> {
 async fn running_reaction_does_not_overwrite_the_change_of_an_operator() -> Result<()> {
     let site = site("").await?;
     let receivers = ["job", "job/ada"];
-    site.output(&site.begin("job/ada", "say created").await?, "succeeded").await?;
+    site.output(&site.begin("job/ada", "say created").await?, "succeeded")
+        .await?;
     let (mut runs, mut writers) = (Vec::new(), Vec::new());
     for to in receivers {
         runs.push(site.begin(to, "add pens\nfetch GET URL/wait").await?);
@@ -456,7 +457,10 @@ async fn running_reaction_does_not_overwrite_the_change_of_an_operator() -> Resu
     for ((to, run), mut writer) in receivers.into_iter().zip(runs).zip(writers) {
         assert!(writer.wait()?.success());
         site.output(&run, "succeeded").await?;
-        assert_eq!(site.sh(&format!("caxton agent kv get default/{to} pens"))?, "100");
+        assert_eq!(
+            site.sh(&format!("caxton agent kv get default/{to} pens"))?,
+            "100"
+        );
     }
     Ok(())
 }

@@ -145,7 +145,7 @@ fn cluster() -> Vec<Operation> {
             .status(
                 409,
                 "The node is the CA, the CA does not respond, the cluster would lose its majority, \
-                 or durable messages wait for another node",
+                 the node has pinned agents, or durable messages wait for another one",
             ),
         post("leave_named_node", NODE_LEAVE)
             .doc(
@@ -160,18 +160,19 @@ fn cluster() -> Vec<Operation> {
             .status(
                 409,
                 "The node is the CA, the CA does not respond, the cluster would lose its majority, \
-                 or durable messages wait for another node",
+                 the node has pinned agents, or durable messages wait for another one",
             ),
         post("drain_node", CLUSTER_DRAIN)
             .doc(
                 "Drains this node: it hands over its partitions and accepts no new agents, also \
                  after a restart.\n\n\
-                 Pinned agents keep running, and so do those of partitions that no other node can \
-                 lead.",
+                 Success means that the node is safe to stop. While pinned agents run on it, the drain \
+                 is refused. If no other node can lead one of its partitions, it begins and fails.",
             )
             .needs(Operate, Target::Node)
             .changes(&[ResourceUpdated])
-            .status(204, "The node accepts no new agents"),
+            .status(204, "The node runs no agents, and accepts no new ones")
+            .status(409, "Agents still run on the node"),
         delete("undrain_node", CLUSTER_DRAIN)
             .doc("Ends the drain: this node accepts new agents again.")
             .needs(Operate, Target::Node)
@@ -182,7 +183,8 @@ fn cluster() -> Vec<Operation> {
             .needs(Operate, Target::Node)
             .changes(&[ResourceUpdated])
             .at(Responder::Node)
-            .status(204, "The node accepts no new agents"),
+            .status(204, "The node runs no agents, and accepts no new ones")
+            .status(409, "Agents still run on the node"),
         delete("undrain_named_node", NODE_DRAIN)
             .doc("Ends the drain of a node.")
             .needs(Operate, Target::Node)
