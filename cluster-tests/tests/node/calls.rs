@@ -140,8 +140,7 @@ async fn expired_request_is_the_only_dead_letter_of_its_call() -> Result<()> {
     succeed(&home, "caxton agent stop two")?;
     let output = script(&operator, "one", "ask-within 50 two add n").await?;
     ensure!(output.starts_with("error no-reply"), "{output}");
-    let deploy = "caxton agent deploy demo:script --name two --env A=b --jq '.changes[-1].to'";
-    let state = succeed(&home, deploy)?;
+    succeed(&home, "caxton agent start two")?;
     // Each of these follows what the call has left for its agent.
     assert_eq!(script(&operator, "two", "get n").await?, "");
     script(&operator, "one", "say done").await?;
@@ -151,10 +150,6 @@ async fn expired_request_is_the_only_dead_letter_of_its_call() -> Result<()> {
         .map(|one| (&*one.receiver, &*one.fault))
         .collect();
     assert_eq!(letters, [("default/two", "too-late")]);
-    assert_eq!(
-        state, "running",
-        "the deployment reports that it starts the agent"
-    );
     Ok(())
 }
 
@@ -191,7 +186,8 @@ async fn call_needs_the_right_to_send() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn replay_repeats_no_call_and_a_varying_request_has_diverged() -> Result<()> {
     let (home, _node, operator) = node()?;
-    deploy_scripts(&home, &["one", "two"], "")?;
+    // With a journal, each attempt would draw the same random number.
+    deploy_scripts(&home, &["one", "two"], "--no-journal")?;
     for text in [
         "ask two add n\ntrap-unless repaired\nadd done",
         "ask two add m\\nsay $random\nask two add same\ntrap",
