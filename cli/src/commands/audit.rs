@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     args::{AuditCommand, VerifyAudit},
-    client::Request,
+    client::{Client, Request},
     error::CliError,
     exit::Exit,
     explain, output_file,
@@ -159,8 +159,17 @@ const EXPORT_PAGE: usize = 1_000;
 async fn export(app: &App, file: Option<&Path>) -> Result<Exit, CliError> {
     let client = app.client()?;
     let head: AuditHead = client.call(Request::get(paths::AUDIT_HEAD)).await?;
+    export_lines(app, &client, &head).await?;
+    // Last, because the earlier head is still needed to verify the earlier export.
     if let Some(file) = file {
         output_file::write(file, head.note.as_bytes())?;
+    }
+    Ok(Exit::Ok)
+}
+
+async fn export_lines(app: &App, client: &Client, head: &AuditHead) -> Result<(), CliError> {
+    if head.size == head.deleted {
+        return Ok(());
     }
     // Page by page, because a log can be larger than the memory.
     let mut after = None;
@@ -187,12 +196,14 @@ async fn export(app: &App, file: Option<&Path>) -> Result<Exit, CliError> {
             }
             app.terminal.line(&exported.to_string())?;
             if sequence + 1 == head.size {
-                return Ok(Exit::Ok);
+                return Ok(());
             }
         }
         after = page.next;
         if after.is_none() {
-            return Ok(Exit::Ok);
+            let what = "the export is incomplete: the log ends before its head";
+            return Err(CliError::new(&explain::STREAM_ENDED, Exit::Failed, what)
+                .fix("repeat the export, with --server for one node"));
         }
     }
 }

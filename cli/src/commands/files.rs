@@ -80,12 +80,15 @@ impl<'a> NewFile<'a> {
         Ok(Self { path, file })
     }
 
-    /// Writes the contents and flushes them to disk.
+    /// Writes the contents and flushes them to disk. After a failure the file is removed, so that nobody takes it for complete.
     pub(super) fn write(mut self, contents: &[u8]) -> Result<(), CliError> {
         let written = self.file.write_all(contents);
-        written
-            .and_then(|()| self.file.sync_all())
-            .map_err(|error| unwritable(self.path, &error))
+        let Err(error) = written.and_then(|()| self.file.sync_all()) else {
+            return Ok(());
+        };
+        let path = self.path;
+        self.remove();
+        Err(unwritable(path, &error))
     }
 
     /// Removes the file, if there is nothing to write.
