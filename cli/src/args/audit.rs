@@ -12,11 +12,11 @@ use crate::values::parse_time;
 /// `caxton audit …`.
 #[derive(Subcommand, Debug)]
 pub enum AuditCommand {
-    /// List events of the audit log, by default the last 20
+    /// List events of the audit log: all that match a filter, or without one the last 20
     List {
         /// Number of events, counted from the end
-        #[arg(long, value_name = "N", default_value_t = 20)]
-        tail: u32,
+        #[arg(long, value_name = "N")]
+        tail: Option<u32>,
         /// List all events
         #[arg(long, conflicts_with = "tail")]
         all: bool,
@@ -83,6 +83,24 @@ pub struct EventFilter {
     /// Omit permitted messages, and permitted requests that only look at something
     #[arg(long)]
     pub no_routine: bool,
+}
+
+impl EventFilter {
+    /// Whether it selects every event.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        let texts = [
+            &self.kind,
+            &self.actor,
+            &self.resource,
+            &self.result,
+            &self.text,
+        ];
+        texts.iter().all(|text| text.is_none())
+            && self.since.is_none()
+            && self.until.is_none()
+            && !self.no_routine
+    }
 }
 
 /// `caxton audit verify`.

@@ -324,8 +324,16 @@ pub enum Command {
 #[derive(Args, Clone, Copy, Debug)]
 pub struct Paging {
     /// Maximum number of items to list
-    #[arg(long, value_name = "N", default_value_t = 1_000)]
+    #[arg(long, value_name = "N", default_value = "all", value_parser = parse_limit)]
     pub limit: usize,
+}
+
+fn parse_limit(text: &str) -> Result<usize, std::num::ParseIntError> {
+    if text == "all" {
+        Ok(usize::MAX)
+    } else {
+        text.parse()
+    }
 }
 
 /// Repeats the output.

@@ -138,6 +138,16 @@ async fn first_address_that_answers_is_used() {
 }
 
 #[tokio::test]
+async fn list_whose_cursor_does_not_advance_is_an_error() {
+    let pages = [r#"{"items":[1],"next":"a"}"#, r#"{"items":[],"next":"a"}"#];
+    let answers = pages.map(|page| response("application/json", &[page]));
+    let (address, ca_pem) = serve_in_turn(&[b"http/1.1"], Vec::from(answers));
+    let client = client(format!("https://{address}"), ca_pem);
+    let listed = client.list::<u64>(Request::get("/runs"), usize::MAX).await;
+    assert!(listed.unwrap_err().what.contains("incomplete"));
+}
+
+#[tokio::test]
 async fn list_continues_after_empty_pages() {
     let pages = [
         r#"{"items":[],"next":"a"}"#,

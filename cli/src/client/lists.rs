@@ -6,11 +6,11 @@ use caxton_api::types::Page;
 use serde::{Deserialize, de::DeserializeOwned};
 
 use super::{Client, Request};
-use crate::error::CliError;
+use crate::{error::CliError, exit::Exit, explain};
 
 /// Items requested per page: as many as nodes permit, because each page counts towards the limit of requests.
 const PAGE_ITEMS: usize = 1_000;
-/// A node that has searched long without a match returns an empty page with a cursor. This many cover 20 million runs.
+/// A node that has searched long without a match returns an empty page with a cursor. This many in a row cover 20 million runs.
 const EMPTY_PAGES_MAX: usize = 1_000;
 
 /// A list, as a node sends it.
@@ -84,14 +84,17 @@ impl Client {
                     missing_nodes,
                 }) => {
                     missing.extend(missing_nodes);
-                    // Protects from endless paging through empty pages.
-                    empty_pages += usize::from(more.is_empty());
-                    let ended = next.is_none() || next == cursor || empty_pages > EMPTY_PAGES_MAX;
+                    empty_pages = if more.is_empty() { empty_pages + 1 } else { 0 };
                     items.extend(more);
-                    cursor = next;
-                    if ended {
+                    if next.is_none() {
                         break;
                     }
+                    if next == cursor || empty_pages > EMPTY_PAGES_MAX {
+                        let what = "the list is incomplete: its pages do not end";
+                        return Err(CliError::new(&explain::STREAM_ENDED, Exit::Failed, what)
+                            .fix("narrow the list with a filter, or give --limit"));
+                    }
+                    cursor = next;
                 }
             }
         }

@@ -27,6 +27,9 @@ use crate::{
     values::sanitize,
 };
 
+/// Events in a list without a filter: a whole log can be larger than the memory.
+const TAIL: u32 = 20;
+
 pub(super) async fn run(app: &App, command: AuditCommand) -> Result<Exit, CliError> {
     match command {
         AuditCommand::List {
@@ -35,7 +38,11 @@ pub(super) async fn run(app: &App, command: AuditCommand) -> Result<Exit, CliErr
             filter,
             watching,
         } => {
+            let tail = tail.or((filter.is_empty() && !all).then_some(TAIL));
+            let most = tail.and_then(|tail| usize::try_from(tail).ok());
             let request = Request::get(paths::AUDIT_EVENTS)
+                .query("cluster", true)
+                .query_if("tail", tail)
                 .query_if("type", filter.kind)
                 .query_if("actor", filter.actor)
                 .query_if("resource", filter.resource)
@@ -44,24 +51,11 @@ pub(super) async fn run(app: &App, command: AuditCommand) -> Result<Exit, CliErr
                 .query_if("since", filter.since)
                 .query_if("until", filter.until)
                 .query_if("routine", filter.no_routine.then_some(false));
-            let (request, most) = if all {
-                (request, usize::MAX)
-            } else {
-                (
-                    request.query("tail", tail),
-                    usize::try_from(tail).unwrap_or(usize::MAX),
-                )
-            };
             let client = app.client()?;
-            let of_cluster = request.clone().query("cluster", true);
             watched(app, watching, async |app| {
-                let lines: Vec<AuditLine> = match client.list(of_cluster.clone(), most).await {
-                    // A node of an earlier release lists only its own events.
-                    Err(error) if error.status == Some(400) => {
-                        client.list(request.clone(), most).await?
-                    }
-                    lines => lines?,
-                };
+                let lines: Vec<AuditLine> = client
+                    .list(request.clone(), most.unwrap_or(usize::MAX))
+                    .await?;
                 app.terminal.list(&shapes::AUDIT_LINE, &lines)
             })
             .await

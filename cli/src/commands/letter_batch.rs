@@ -158,8 +158,7 @@ fn report(app: &App, totals: &Totals, text: &str, effect: Option<String>) -> Res
     app.terminal
         .item_as(&shapes::OUTCOME, &outcome, |_| shown)?;
     app.terminal
-        .incomplete("the selection", &totals.missing_nodes);
-    Ok(())
+        .require_all_nodes("the selection", &totals.missing_nodes)
 }
 
 #[derive(Default)]

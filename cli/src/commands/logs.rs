@@ -18,8 +18,6 @@ use crate::{
     values::sanitize,
 };
 
-/// Maximum number of lines without `--tail`; a node keeps fewer.
-const LINES_MAX: usize = 100_000;
 /// Maximum number of last lines of several agents that a node returns.
 const TAIL_MAX: u64 = 1_000;
 /// Characters of a message id that are unique on a node: prefix, time and counter.
@@ -42,7 +40,7 @@ pub(super) async fn run(app: &App, args: Logs) -> Result<Exit, CliError> {
         .tail
         .filter(|tail| *tail <= TAIL_MAX || !is_search)
         .and_then(|tail| usize::try_from(tail).ok())
-        .unwrap_or(LINES_MAX);
+        .unwrap_or(usize::MAX);
     let mut lines: Vec<LogLine> = match client.list(request, limit).await {
         Err(error) => return Err(suggested(&client, &args, error).await),
         Ok(lines) => lines,
@@ -57,6 +55,7 @@ pub(super) async fn run(app: &App, args: Logs) -> Result<Exit, CliError> {
             .map(|one| line(one, wide, is_named) + "\n")
             .collect();
         app.terminal.write(&text)?;
+        app.terminal.end_list()?;
     } else {
         app.terminal.list(&shapes::LOG_LINE, &lines)?;
     }

@@ -39,7 +39,10 @@ pub(super) async fn run(app: &App, command: MessageCommand) -> Result<Exit, CliE
             watched(app, watching, async |app| {
                 let status: MessageStatus = client.call(Request::get(path.clone())).await?;
                 app.terminal.item(&shapes::STATUS, &status)?;
-                app.terminal.incomplete("the answer", &status.missing_nodes);
+                if status.state == "unknown" {
+                    app.terminal
+                        .require_all_nodes("the answer", &status.missing_nodes)?;
+                }
                 if status.state == "unknown" && status.missing_nodes.is_empty() {
                     let trace = app
                         .invocation

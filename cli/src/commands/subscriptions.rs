@@ -39,14 +39,9 @@ pub(super) async fn run(app: &App, command: SubscriptionCommand) -> Result<Exit,
             .query_if("topic", topic.as_ref());
             watched(app, watching, async |app| {
                 let agents: Vec<Agent> = client.list(request.clone(), usize::MAX).await?;
-                let entities = match client
+                let entities = client
                     .list(of_entities.clone(), paging.limit.saturating_add(1))
-                    .await
-                {
-                    // A node of an earlier version has no entities.
-                    Err(error) if error.exit == Exit::NotFound => Vec::new(),
-                    listed => listed?,
-                };
+                    .await?;
                 let mut found = subscriptions(&agents, &entities, topic.as_ref());
                 if found.len() > paging.limit {
                     app.terminal.truncated_list();

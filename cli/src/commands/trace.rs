@@ -66,8 +66,8 @@ pub(super) async fn show(app: &App, wanted: &TraceRef) -> Result<Exit, CliError>
         app.terminal.item_as(&shapes::TRACE, &trace, |_| {
             waterfall::render(&trace, app.terminal.width(), wide)
         })?;
-        app.terminal.incomplete("the trace", &trace.missing_nodes);
-        Ok(())
+        app.terminal
+            .require_all_nodes("the trace", &trace.missing_nodes)
     })
     .await
 }

@@ -15,7 +15,7 @@ use anstream::{AutoStream, ColorChoice};
 use caxton_api::types::DryRun;
 use jiff::Timestamp;
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::commands::files;
 use crate::{
@@ -205,18 +205,45 @@ impl Terminal {
         }
     }
 
-    /// Writes a hint that `what` is incomplete, if nodes did not answer.
-    pub fn incomplete<'a>(&self, what: &str, missing_nodes: impl IntoIterator<Item = &'a String>) {
-        let nodes: Vec<&str> = missing_nodes.into_iter().map(String::as_str).collect();
-        if !nodes.is_empty() {
-            let nodes = nodes.join(", ");
-            self.hint(&format!("{what} is incomplete: no answer from {nodes}"));
+    /// Ends an output for which all nodes were asked. `--watch` goes on, with a hint.
+    ///
+    /// # Errors
+    /// Nodes did not answer, so `what` is incomplete.
+    pub fn require_all_nodes<'a>(
+        &self,
+        what: &str,
+        missing_nodes: impl IntoIterator<Item = &'a String>,
+    ) -> Result<(), CliError> {
+        let nodes = Vec::from_iter(missing_nodes.into_iter().map(String::as_str)).join(", ");
+        if nodes.is_empty() {
+            return Ok(());
         }
+        let (what, why) = (
+            format!("{what} is incomplete"),
+            format!("no answer from {nodes}"),
+        );
+        if self.is_watching {
+            self.hint(&format!("{what}: {why}"));
+            return Ok(());
+        }
+        let error = CliError::new(
+            &crate::explain::NO_NODE,
+            crate::exit::Exit::Unreachable,
+            what,
+        );
+        Err(error.why(why).command("caxton cluster status"))
+    }
+
+    /// The same for a list that was not written by [`Self::list`].
+    ///
+    /// # Errors
+    /// Nodes did not answer.
+    pub fn end_list(&self) -> Result<(), CliError> {
+        self.require_all_nodes("the list", &self.take_missing_nodes())
     }
 
     /// Notes nodes that did not answer: the next list lacks their items.
     pub fn incomplete_list(&self, missing_nodes: BTreeSet<String>) {
-        self.incomplete("the list", &missing_nodes);
         let noted = self.missing_nodes.lock();
         noted
             .unwrap_or_else(PoisonError::into_inner)
@@ -292,28 +319,19 @@ impl Terminal {
         Ok(())
     }
 
-    /// Writes a list in the selected format. Documents name the nodes that did not answer in `missing_nodes`; with one
-    /// document per line, that is a document on standard error.
+    /// Writes a list in the selected format. Documents name the nodes that did not answer in `missing_nodes`.
     ///
     /// # Errors
-    /// It cannot be written.
+    /// It cannot be written; or nodes did not answer, and the items of the others were written.
     pub fn list<T: Serialize>(&self, shape: &Shape, items: &[T]) -> Result<(), CliError> {
         let items = items
             .iter()
             .map(document::value)
             .collect::<Result<Vec<_>, _>>()?;
         let missing_nodes = self.take_missing_nodes();
+        // An empty list would read as the answer that there are none.
         if items.is_empty() && !missing_nodes.is_empty() && !self.is_watching {
-            let nodes = Vec::from_iter(missing_nodes).join(", ");
-            let what = format!("it is not known whether there are {}", shape.plural);
-            let unknown = CliError::new(
-                &crate::explain::NO_NODE,
-                crate::exit::Exit::Unreachable,
-                what,
-            );
-            return Err(unknown
-                .why(format!("no answer from {nodes}"))
-                .command("caxton cluster status"));
+            return self.require_all_nodes("the list", &missing_nodes);
         }
         let is_truncated = self.is_truncated.swap(false, Ordering::Relaxed);
         let whole = |items| {
@@ -336,7 +354,7 @@ impl Terminal {
                             " are known"
                         }
                     ));
-                    return Ok(());
+                    return self.require_all_nodes("the list", &missing_nodes);
                 }
                 let wide = self.format == Format::Wide;
                 table::render(shape.columns, &items, wide, self.width(), Timestamp::now())
@@ -351,12 +369,7 @@ impl Terminal {
             ),
         };
         self.write(&text)?;
-        if self.format == Format::Ndjson && !missing_nodes.is_empty() {
-            let kind = format!("{}List", shape.kind);
-            let note = document::item(&kind, json!({ "missing_nodes": missing_nodes }));
-            writeln!(self.err(), "{note}")?;
-        }
-        Ok(())
+        self.require_all_nodes("the list", &missing_nodes)
     }
 
     /// Writes one object in the selected format.

@@ -111,7 +111,12 @@ async fn rolled_back_audit_log_is_not_cosigned_and_is_reported() -> Result<()> {
     let second = home.start_node(&join)?;
     let event = until("the first node reports the rollback", async || {
         let listed = ["audit", "list", "--all", "-o", "json"];
-        let listed = home.run(listed)?.expect(0)?.json()?;
+        let listed = home.run(listed)?;
+        // The second node has not answered yet.
+        if listed.code == 6 {
+            return Ok(None);
+        }
+        let listed = listed.expect(0)?.json()?;
         let items = listed["items"].as_array().context("no items")?;
         let doubted = items
             .iter()

@@ -145,12 +145,12 @@ async fn every_node_serves_agents_of_the_whole_cluster() -> Result<()> {
     })
     .await?;
     let list = ["agent", "list", "-o"];
-    let whole = home.run([&list[..], &["json"]].concat())?.expect(0)?;
+    let whole = home.run([&list[..], &["json"]].concat())?.expect(6)?;
     assert_eq!(whole.json()?["missing_nodes"][0], "node-3");
-    let lines = home.run([&list[..], &["ndjson"]].concat())?.expect(0)?;
+    let lines = home.run([&list[..], &["ndjson"]].concat())?.expect(6)?;
     assert!(!lines.text().contains("missing_nodes"), "{lines:?}");
-    let note: serde_json::Value = serde_json::from_str(&lines.stderr)?;
-    assert_eq!(note["missing_nodes"][0], "node-3");
+    assert_eq!(lines.text().lines().count(), 1, "{lines:?}");
+    assert!(lines.stderr.contains("no answer from node-3"), "{lines:?}");
     until("the node is known to be down", async || {
         let path = fill(paths::MEMBER, &["node-3"]);
         let member: serde_json::Value = one.client.call(Request::get(&path)).await?;
