@@ -144,7 +144,7 @@ fn cluster_goes_on_without_its_founder_and_its_old_disk_revives_nothing() -> Res
     run(&["security", "rotate-intermediate"])?;
     let is_frozen = |freeze: &Value| freeze["frozen"] == true;
     for context in ["node-2", "node-3", "node-4"] {
-        eventually(&home, context, &["agent", "freeze"], is_frozen)?;
+        eventually(&home, context, &["api", "GET", "/api/v1/freeze"], is_frozen)?;
     }
 
     // Its disk is from the time when it led.
@@ -152,14 +152,14 @@ fn cluster_goes_on_without_its_founder_and_its_old_disk_revives_nothing() -> Res
     // Already its first request is decided by what the others have changed.
     home.run(["--context", "dev", "whoami", "--api-key-file", key])?
         .expect(4)?;
-    eventually(&home, "dev", &["agent", "freeze"], is_frozen)?;
+    eventually(&home, "dev", &["api", "GET", "/api/v1/freeze"], is_frozen)?;
     eventually(&home, "dev", &["apikey", "list"], |keys| {
         let keys = keys["items"].as_array().into_iter().flatten();
         let mut stolen = keys.filter(|key| key["name"] == "stolen");
         stolen.any(|key| key["state"] == "revoked")
     })?;
     for context in ["node-2", "node-3", "node-4"] {
-        let frozen = ask(&home, context, &["agent", "freeze"])?;
+        let frozen = ask(&home, context, &["api", "GET", "/api/v1/freeze"])?;
         ensure!(frozen.as_ref().is_some_and(is_frozen), "{context}");
     }
     for node in [fourth, first, third, second] {

@@ -326,23 +326,19 @@ pub struct Rollback {
     pub grant: bool,
 }
 
-/// `caxton agent freeze`. Without `--all` it shows the state, as scripts of earlier versions expect.
+/// `caxton agent freeze`.
 #[derive(Args, Debug)]
 #[command(
-    override_usage = "caxton agent freeze [OPTIONS] --all",
     after_help = "This is the emergency stop: no program runs until caxton agent unfreeze. While it lasts, caxton agent list,
 caxton node show and caxton doctor report it."
 )]
 pub struct Freeze {
     /// Stop the programs of all tenants
-    #[arg(long)]
+    #[arg(long, required = true)]
     pub all: bool,
     /// Reason in one line, visible to everybody
-    #[arg(long, value_name = "TEXT", requires = "all", conflicts_with = "undo")]
+    #[arg(long, value_name = "TEXT")]
     pub reason: Option<String>,
-    /// Former name of `caxton agent unfreeze`
-    #[arg(long, hide = true)]
-    pub undo: bool,
     /// Skip the confirmation
     #[arg(short, long)]
     pub yes: bool,
@@ -361,10 +357,7 @@ mod tests {
     #[test]
     fn freeze_stops_programs_only_with_all() {
         for line in [
-            "caxton agent freeze",
-            "caxton agents freeze --all --reason why --yes",
-            "caxton agent freeze --undo",
-            "caxton agent freeze --all --undo",
+            "caxton agent freeze --all --reason why --yes",
             "caxton agent unfreeze",
         ] {
             assert!(parses(line), "{line}");
@@ -373,7 +366,9 @@ mod tests {
             "caxton agent freeze billing",
             "caxton agent unfreeze billing",
             "caxton agent freeze --reason why",
-            "caxton agent freeze --undo --all --reason why",
+            "caxton agent freeze",
+            "caxton agent freeze --yes",
+            "caxton agent freeze --all --undo",
         ] {
             assert!(!parses(line), "{line}");
         }

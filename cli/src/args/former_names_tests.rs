@@ -2,9 +2,7 @@
 
 use std::ffi::OsString;
 
-use super::{
-    AgentCommand, ApiKeyCommand, Command, SecurityCommand, TokenCommand, folder_for_output, parse,
-};
+use super::{ApiKeyCommand, Command, SecurityCommand, TokenCommand, folder_for_output, parse};
 
 /// Every command of the releases with its flags, except the global ones.
 const RELEASED: &str = include_str!("released_commands.txt");
@@ -127,14 +125,6 @@ fn replaced_commands_still_parse() {
         panic!("another command");
     };
     assert!(matches!(*security, SecurityCommand::Inspect { files } if files.len() == 2));
-    for (line, undo) in [("agent freeze", false), ("agent freeze --undo", true)] {
-        let Command::Agent(agent) = command(line) else {
-            panic!("another command");
-        };
-        assert!(
-            matches!(*agent, AgentCommand::Freeze(freeze) if !freeze.all && freeze.undo == undo)
-        );
-    }
 }
 
 #[test]

@@ -22,36 +22,30 @@ use crate::{
 pub(super) const CHECK: &str = "freeze";
 
 pub(super) async fn run(app: &App, args: Freeze) -> Result<Exit, CliError> {
-    if args.undo {
-        return lift(app).await;
-    }
     let client = app.client()?;
-    let mut changed = None;
-    if args.all {
-        let effect = "stops the programs of all tenants at once";
-        let question = Question {
-            effect,
-            answer: "all",
-            yes: args.yes,
-        };
-        let body = NewFreeze {
-            reason: args.reason,
-        };
-        let request = Request::new(Method::POST, paths::FREEZE).json(&body)?;
-        let is_local = app.global.local.is_some();
-        let advised = |error| {
-            if is_local {
-                error
-            } else {
-                with_local_freeze(error)
-            }
-        };
-        question
-            .about(app, &client, &request)
-            .await
-            .map_err(advised)?;
-        changed = Some(client.call(request).await.map_err(advised)?);
-    }
+    let effect = "stops the programs of all tenants at once";
+    let question = Question {
+        effect,
+        answer: "all",
+        yes: args.yes,
+    };
+    let body = NewFreeze {
+        reason: args.reason,
+    };
+    let request = Request::new(Method::POST, paths::FREEZE).json(&body)?;
+    let is_local = app.global.local.is_some();
+    let advised = |error| {
+        if is_local {
+            error
+        } else {
+            with_local_freeze(error)
+        }
+    };
+    question
+        .about(app, &client, &request)
+        .await
+        .map_err(advised)?;
+    let changed = client.call(request).await.map_err(advised)?;
     show(app, &client, changed).await
 }
 
@@ -61,7 +55,7 @@ pub(super) async fn lift(app: &App) -> Result<Exit, CliError> {
     let request = Request::new(Method::DELETE, paths::FREEZE);
     let changed: Frozen = client.call(request).await?;
     let confirmed = changed.effective_on.clone();
-    let exit = show(app, &client, Some(changed)).await?;
+    let exit = show(app, &client, changed).await?;
     // Whoever may not read the checks gets no hint.
     let checks = client
         .call::<Page<NodeChecks>>(Request::get(paths::CHECKS))
@@ -80,12 +74,10 @@ pub(super) async fn lift(app: &App) -> Result<Exit, CliError> {
 }
 
 /// Shows the actual state, and of the response to a change only the members that have confirmed it.
-async fn show(app: &App, client: &Client, changed: Option<Frozen>) -> Result<Exit, CliError> {
+async fn show(app: &App, client: &Client, changed: Frozen) -> Result<Exit, CliError> {
     let mut now: Frozen = client.call(Request::get(paths::FREEZE)).await?;
-    if let Some(changed) = changed {
-        now.effective_on = changed.effective_on;
-        now.awaited = changed.awaited;
-    }
+    now.effective_on = changed.effective_on;
+    now.awaited = changed.awaited;
     app.terminal
         .item_as(&shapes::FREEZE, &now, |_| report(&now))?;
     if now.frozen && !now.awaited.is_empty() {
@@ -101,7 +93,7 @@ async fn show(app: &App, client: &Client, changed: Option<Frozen>) -> Result<Exi
     Ok(Exit::Ok)
 }
 
-/// Shows a freeze on standard error: the API lists frozen agents as `running`.
+/// Shows on standard error since when, by whom and why the programs are frozen.
 pub(super) async fn hint(app: &App, client: &Client) {
     if app.terminal.quiet || app.terminal.format.is_json() {
         return;

@@ -56,7 +56,6 @@ fn revoke_and_block_commands_need_yes_without_a_terminal() {
     for args in [
         &["tenant", "block", "acme", "--undo"][..],
         &["agent", "unfreeze"],
-        &["agent", "freeze", "--undo"],
         &["revoke", "join-token", "jt_1"],
         &["agent", "reinstate", "billing"],
     ] {

@@ -210,7 +210,7 @@ async fn frozen_agent_pauses_and_later_handles_each_message_once() -> Result<()>
     }
     let stop = ["agent", "freeze", "--all", "--reason", "a drill", "--yes"];
     home.run(stop)?.expect(0)?;
-    let freeze = run_json(&home, "agent freeze")?;
+    let freeze = run_json(&home, "api GET /api/v1/freeze")?;
     assert_eq!(freeze["frozen"], true, "{freeze}");
     assert_eq!(freeze["by"], "operator:admin", "{freeze}");
     for command in ["agent list", "node show", "doctor"] {
@@ -260,7 +260,7 @@ fn listed_access(home: &Home) -> Result<Vec<Value>> {
         "apikey list",
         "policy list",
         "revoke list",
-        "agent freeze",
+        "api GET /api/v1/freeze",
         "tenant quota acme",
     ];
     lists

@@ -298,7 +298,7 @@ fn audit_log_records_changes_but_not_operations_without_effect() -> Result<()> {
         &["agent", "start", "ping"],
         &["agent", "freeze", "--all", "--yes"],
         &["agent", "freeze", "--all", "--yes"],
-        &["agent", "freeze", "--undo"],
+        &["agent", "unfreeze"],
         &["agent", "remove", "ping", "--yes"],
     ] {
         home.run(words)?.expect(0)?;

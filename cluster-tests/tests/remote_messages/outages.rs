@@ -192,8 +192,8 @@ async fn freeze_applies_on_a_node_that_cannot_save_it() -> Result<()> {
     let unwritable = Unwritable::make(&changes)?;
     ensure!(through(&home, "dev", "agent freeze --all --yes")?.is_some());
     until("the second node is frozen", async || {
-        let text = through(&home, "node-2", "agent freeze")?;
-        Ok(text.filter(|text| text.contains("are stopped")))
+        let text = through(&home, "node-2", "api GET /api/v1/freeze")?;
+        Ok(text.filter(|text| text.contains(r#""frozen":true"#)))
     })
     .await?;
     until("the copy is marked", async || {
