@@ -276,7 +276,7 @@ pub enum HookCommand {
         /// Standard Webhooks, or X-Hub-Signature-256 [default: as before, or standard]
         #[arg(long, ignore_case = true, value_parser = ["standard", "github"])]
         signature: Option<String>,
-        /// Send a request instead of an inform, wait up to so long (at most 1m) for the reply, and return its content
+        /// Send a request instead of an inform, wait up to so long (at most 1m) for the reply, and return its content; 0s sends an inform [default: as before, or 0s]
         #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
         wait: Option<Duration>,
     },

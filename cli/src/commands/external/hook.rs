@@ -41,7 +41,7 @@ pub(in crate::commands) async fn run(app: &App, command: HookCommand) -> Result<
                 .call(request(Method::PUT, paths::HOOK, &name).json(&new)?)
                 .await?;
             let url = format!("{}{}", client.server().trim_end_matches('/'), hook.path);
-            let act = if wait.is_some() {
+            let act = if hook.wait_ms.is_some() {
                 "a request"
             } else {
                 "an inform"

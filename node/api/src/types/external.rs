@@ -398,7 +398,7 @@ pub struct NewHook {
     /// `standard` (Standard Webhooks) or `github` (`X-Hub-Signature-256`); absent: as before, or `standard`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signature: Option<String>,
-    /// Wait for the agent's reply, 1 to 60000 ms, and return it.
+    /// Send a request, wait up to 60000 ms for the agent's reply, and return it; 0: send an inform; absent: as before, or 0.
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",

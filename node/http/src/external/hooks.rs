@@ -58,20 +58,21 @@ pub(crate) async fn set_hook(call: &Call) -> Answer<Plan<'_>> {
         name("secret", &new.secret)?,
     );
     let access = context.access();
+    let before = access.hooks.get(&address);
     // Another scheme would refuse every delivery of the sender.
-    let before = access
-        .hooks
-        .get(&address)
-        .map_or(Signature::Standard, |row| row.signature);
-    let signature = new.signature.as_deref().map_or(Ok(before), str::parse)?;
-    if new
-        .wait_ms
-        .is_some_and(|ms| !(1..=WAIT_MS_MAX).contains(&ms))
-    {
-        return Err(Failure::invalid(format!(
-            "a webhook waits for 1 to {WAIT_MS_MAX} ms"
-        )));
-    }
+    let signature = match &new.signature {
+        Some(scheme) => scheme.parse()?,
+        None => before.map_or(Signature::Standard, |row| row.signature),
+    };
+    let wait_ms = match new.wait_ms {
+        None => before.and_then(|row| row.wait_ms),
+        Some(0) => None,
+        Some(ms @ ..=WAIT_MS_MAX) => Some(ms),
+        Some(_) => {
+            let limit = format!("a webhook waits for at most {WAIT_MS_MAX} ms");
+            return Err(Failure::invalid(limit));
+        }
+    };
     let (node, event) =
         permit_write(call, (KIND, &address), access.hooks.contains_key(&address)).await?;
     context.agent(caller, PolicyAction::Send, &agent).await?;
@@ -81,7 +82,7 @@ pub(crate) async fn set_hook(call: &Call) -> Answer<Plan<'_>> {
         entity: agent.entity.clone(),
         secret,
         signature,
-        wait_ms: new.wait_ms,
+        wait_ms,
         changed: change_record(node, None)?,
     };
     let shown = shape(&address, &row);
