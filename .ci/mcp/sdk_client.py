@@ -19,7 +19,8 @@ def connect(transport, revision, key_file, url):
     options = {"mode": MODES[revision], "read_timeout_seconds": 120}
     if transport == "http":
         return Client(url, auth=BearerAuth(Path(key_file).read_text().strip()), **options)
-    return Client(StdioServerParameters(command=os.environ["CAXTON"], args=["mcp", "serve", "--api-key-file", key_file]), **options)
+    arguments = ["mcp", "serve", "--allow-changes", "--api-key-file", key_file]
+    return Client(StdioServerParameters(command=os.environ["CAXTON"], args=arguments), **options)
 
 
 async def call(client, tool, **arguments):

@@ -95,15 +95,17 @@ pub enum McpCommand {
 /// `caxton mcp serve`.
 #[derive(Args, Debug)]
 #[command(
-    after_help = "The tools read agents, logs, traces and the state of the cluster; they send messages, and deploy, \
-start, stop and roll back agents. To limit a model, give it a key of its own: caxton apikey create --help"
+    after_help = "The tools read agents, logs, traces and the state of the cluster. To limit a model, give it a key of its own: caxton apikey create --help"
 )]
 pub struct ServeMcp {
     /// Serve HTTP at /mcp on this loopback address instead of standard input and output. Clients must send the context's API
     /// key as their bearer token
     #[arg(long, value_name = "ADDRESS:PORT")]
     pub listen: Option<SocketAddr>,
-    /// Offer only the tools that change nothing
+    /// Also offer the tools that send messages, and that deploy, start, stop and roll back agents
     #[arg(long)]
+    pub allow_changes: bool,
+    /// Offer only the tools that change nothing, which is the default
+    #[arg(long, conflicts_with = "allow_changes")]
     pub read_only: bool,
 }

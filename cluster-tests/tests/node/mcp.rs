@@ -73,7 +73,7 @@ fn tools_deploy_and_message_an_agent() -> Result<()> {
         ("stop_agent", json!({ "agent": "echo" })),
         ("start_agent", json!({ "agent": "echo" })),
     ];
-    let responses = session(&home, &[], &calls)?;
+    let responses = session(&home, &["--allow-changes"], &calls)?;
     for ((name, _), response) in calls.iter().zip(&responses) {
         assert_eq!(
             response["result"]["isError"],
@@ -101,10 +101,10 @@ fn tools_have_only_the_rights_of_the_key_and_of_read_only() -> Result<()> {
         "caxton agent deploy demo:echo && caxton apikey create model --scope 'observe default/*' --out model.key",
     )?;
     let stop = [("stop_agent", json!({ "agent": "echo" }))];
-    let refused = session(&home, &["--read-only"], &stop)?;
+    let refused = session(&home, &[], &stop)?;
     assert_eq!(refused[0]["error"]["message"], "unknown tool `stop_agent`");
     let key = home.path().join("model.key").display().to_string();
-    let denied = session(&home, &["--api-key-file", &key], &stop)?;
+    let denied = session(&home, &["--allow-changes", "--api-key-file", &key], &stop)?;
     assert!(denied[0].to_string().contains("CX0403"), "{}", denied[0]);
     assert_eq!(
         succeed(&home, "caxton agent show echo --jq .state")?,

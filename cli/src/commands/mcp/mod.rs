@@ -46,7 +46,7 @@ pub(super) async fn serve(app: &App, args: &ServeMcp) -> Result<Exit, CliError> 
             client.target(),
             args.listen.is_some(),
         )),
-        is_read_only: args.read_only,
+        is_read_only: !args.allow_changes,
     };
     if let Some(address) = args.listen {
         return http::serve(app, client.target(), address, server).await;
