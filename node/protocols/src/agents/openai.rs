@@ -110,6 +110,13 @@ fn message_of(body: &Value) -> Result<SendMessage, &'static str> {
     if field(body, "/n").is_some_and(|count| count != 1) {
         return Err("an agent has one reply: omit `n`");
     }
+    for (list, choice) in [("/tools", "/tool_choice"), ("/functions", "/function_call")] {
+        if !items(body, list).is_empty() && text(body, choice) != "none" {
+            return Err(
+                "an agent calls its own tools, never those of its client: omit `tools` and `functions`",
+            );
+        }
+    }
     if field(body, "/tool_choice").is_some_and(|choice| choice != "auto" && choice != "none") {
         return Err("an agent calls its own tools, never those of its client: omit `tool_choice`");
     }
@@ -247,11 +254,20 @@ mod tests {
     fn request_that_an_agent_cannot_follow_is_refused() {
         let valid = json!({ "model": "chat", "messages": [{ "role": "user", "content": "hi" }], "n": 1, "tool_choice": "auto" });
         assert!(message_of(&valid).is_ok());
+        let tools = json!([{ "type": "function", "function": { "name": "price" } }]);
+        for unused in [
+            json!({ "tools": [] }),
+            json!({ "tools": tools, "tool_choice": "none" }),
+        ] {
+            assert!(message_of(&with(valid.clone(), unused)).is_ok());
+        }
         for (name, value) in [
             ("model", json!(7)),
             ("messages", json!([])),
             ("messages", json!([{ "role": "assistant" }])),
             ("n", json!(2)),
+            ("tools", tools),
+            ("functions", json!([{ "name": "price" }])),
             ("tool_choice", json!("required")),
             ("response_format", json!({ "type": "json_object" })),
         ] {
