@@ -104,7 +104,7 @@ async fn each_protocol_reaches_only_the_agents_of_its_credential_within_its_trac
             (
                 fill(paths::A2A, &["default", agent]),
                 rpc("SendMessage", message),
-                "/result/message/parts/0/text",
+                "/result/task/artifacts/0/parts/0/text",
             ),
         ] {
             let response = shop
