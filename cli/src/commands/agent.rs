@@ -120,16 +120,6 @@ async fn list(app: &App, args: ListAgents) -> Result<Exit, CliError> {
         let agents: Result<Vec<Agent>, CliError> =
             client.list_limited(request, args.paging.limit).await;
         let mut agents = agents.map_err(|error| suggest_tenant(error, tenant.as_deref()))?;
-        if app.terminal.format.is_human() && app.terminal.out_is_terminal() {
-            let is_frozen = freeze::frozen_check(&client).await.is_some();
-            for agent in agents.iter_mut().filter(|agent| agent.state != "stopped") {
-                if is_frozen && agent.state == "running" {
-                    "frozen".clone_into(&mut agent.state);
-                } else if agent.suspended.is_some() {
-                    "suspended".clone_into(&mut agent.state);
-                }
-            }
-        }
         if app.terminal.format.is_human() {
             agents.iter_mut().for_each(show_device);
         }
@@ -137,16 +127,11 @@ async fn list(app: &App, args: ListAgents) -> Result<Exit, CliError> {
         if let Some(tenant) = tenant.as_deref().filter(|_| agents.is_empty()) {
             super::hint_unknown(app, &client, Request::get(paths::TENANTS), "tenant", tenant).await;
         }
-        let suspended = agents.iter().filter(|agent| {
-            agent.suspended.is_some()
-                && !["stopped", "frozen", "suspended"].contains(&agent.state.as_str())
-        });
-        let suspended: Vec<_> = suspended.map(|agent| agent.name.as_str()).collect();
+        let suspended = agents.iter().filter(|agent| agent.state == "suspended");
+        let suspended = Vec::from_iter(suspended.map(|agent| agent.name.as_str())).join(", ");
         if !suspended.is_empty() {
-            // Scripts read the column, so it stays as it is.
             app.terminal.hint(&format!(
-                "suspended: {}; `caxton agent show` says why",
-                suspended.join(", ")
+                "suspended: {suspended}; `caxton agent show` says why"
             ));
         }
         freeze::hint(app, &client).await;

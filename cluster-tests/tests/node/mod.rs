@@ -14,6 +14,7 @@ mod batches;
 pub(crate) mod calls;
 mod certificates;
 mod changes;
+mod completeness;
 mod contexts;
 mod cosign;
 mod curl;

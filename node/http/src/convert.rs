@@ -60,7 +60,16 @@ fn shown(time: Option<Timestamp>) -> String {
     format!("{:.6}", time.unwrap_or(Timestamp::UNIX_EPOCH))
 }
 
-/// An agent's state.
+/// The reason why policies and revocations do not let an agent run.
+fn restriction(app: &App, record: &AgentRecord) -> Option<Reason> {
+    let trust = app.tree.trust.now();
+    let stopped = trust
+        .snapshot()
+        .stops(&record.address.without_entity(), record.current);
+    stopped.or_else(|| app.access.frozen_here().map(|_| Reason::NodeFrozen))
+}
+
+/// An agent's state. Only an agent that handles messages is `running`.
 pub(super) fn agent_state(
     app: &App,
     record: &AgentRecord,
@@ -68,6 +77,12 @@ pub(super) fn agent_state(
 ) -> &'static str {
     if record.desired == Desired::Stopped {
         return "stopped";
+    }
+    match restriction(app, record) {
+        Some(Reason::Frozen | Reason::NodeFrozen) => return "frozen",
+        Some(_) => return "suspended",
+        None if app.external.lacks_tenant_key(&record.address).is_some() => return "suspended",
+        None => {}
     }
     let Some(port) = port else { return "starting" };
     if port.is_up() {
@@ -127,10 +142,7 @@ fn local_agent(app: &App, record: &AgentRecord) -> types::Agent {
         waiting += Shard::all().filter_map(in_shard).sum::<u64>();
     }
     let trust = app.tree.trust.now();
-    let suspended = trust
-        .snapshot()
-        .stops(&record.address.without_entity(), record.current);
-    let suspended = suspended.or_else(|| app.access.frozen_here().map(|_| Reason::NodeFrozen));
+    let suspended = restriction(app, record);
     let class = trust.snapshot().class(&record.address);
     types::Agent {
         id: record.id.to_string(),

@@ -92,14 +92,7 @@ pub(super) async fn plan(
         });
     }
     let detail = if may_read {
-        let state = if node.tree.trust.now().snapshot().is_frozen {
-            "frozen"
-        } else if agent.suspended.is_some() {
-            "suspended"
-        } else {
-            &agent.state
-        };
-        let version = agent.version;
+        let (state, version) = (&agent.state, agent.version);
         format!(
             "{receiver}: {state}, version {version}, mailbox {} of {}",
             agent.mailbox, agent.mailbox_max

@@ -222,7 +222,7 @@ const NUMBERS: &[(&str, &str, u64, u64)] = &[
     ("ModelBudget", "calls", 0, whole::MAX),
     ("ModelBudget", "tokens", 0, whole::MAX),
     ("NewModel", "max_tokens", 1, 10_000_000),
-    ("NewHook", "wait_ms", 1, 60_000),
+    ("NewHook", "wait_ms", 0, 60_000),
     ("NewDatabase", "rows_max", 1, 1_000_000),
     ("NewDatabase", "timeout_ms", 1, 3_600_000),
     ("NewDatabase", "connections_max", 1, 256),

@@ -123,7 +123,7 @@ pub struct Agent {
     pub tenant: String,
     /// Name of the agent.
     pub name: String,
-    /// `running`, `starting`, `restarting`, `stopped` or `failed`.
+    /// `running`, `starting`, `restarting`, `stopped`, `failed`, `frozen`, or `suspended` with the reason in the field of that name.
     pub state: String,
     /// Current version.
     pub version: u64,

@@ -251,8 +251,9 @@ fn about(agent: &Agent, address: &str, sees_cluster: bool) -> Section {
             .map(|canary| ("Canary", Cell::text(canary_text(canary)))),
     );
     let is_revoked = agent.suspended_code == Some(Reason::AgentRevoked);
+    let is_started = ["running", "suspended", "frozen"].contains(&agent.state.as_str());
     let mut actions =
-        Vec::from_iter((agent.state != "running").then(|| Cell::action("Start", "start", address)));
+        Vec::from_iter((!is_started).then(|| Cell::action("Start", "start", address)));
     actions.extend((agent.state != "stopped").then(|| Cell::action("Stop", "stop", address)));
     actions.extend([
         if is_revoked {
