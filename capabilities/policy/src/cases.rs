@@ -12,6 +12,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Deserializer, de};
 
 use crate::{
+    approval::CallContent,
     directory::Directory,
     engine::Engine,
     problem::{Problem, shown},
@@ -47,7 +48,32 @@ pub struct Case {
 #[serde(rename_all = "lowercase")]
 enum Expected {
     Permit,
+    /// Permitted, but only after an approval.
+    Hold,
     Deny,
+}
+
+impl Expected {
+    const fn word(self) -> &'static str {
+        match self {
+            Self::Permit => "permit",
+            Self::Hold => "hold",
+            Self::Deny => "deny",
+        }
+    }
+}
+
+/// A decision for people, with the approval rules that hold its request.
+#[must_use]
+pub fn decision_text(ruling: &Ruling, held_by: &[String]) -> String {
+    if held_by.is_empty() {
+        return ruling.public_text();
+    }
+    format!(
+        "{}, and held for approval by {}",
+        ruling.public_text(),
+        held_by.join(", ")
+    )
 }
 
 /// The result of a case.
@@ -57,6 +83,8 @@ pub struct CaseResult {
     pub name: String,
     /// The decision.
     pub ruling: Ruling,
+    /// The approval rules that hold the request, if it is permitted.
+    pub held_by: Vec<String>,
     /// How the decision differs from the expected one; `None` if it does not.
     pub failure: Option<String>,
 }
@@ -91,32 +119,32 @@ impl Case {
     }
 
     fn run(&self, engine: &Arc<Engine>) -> CaseResult {
-        let engine = engine.beside(self.asked.directory());
-        let ruling = engine.decide_anew(&self.request());
-        let is = if ruling.is_permit() {
-            Expected::Permit
-        } else {
-            Expected::Deny
+        let question = self.asked.question();
+        let engine = engine.beside(question.directory.clone());
+        let ruling = engine.decide_anew(&question.request);
+        let mut held_by = engine.holding_rules(&question);
+        held_by.retain(|_| ruling.is_permit());
+        let is = match (ruling.is_permit(), held_by.is_empty()) {
+            (true, true) => Expected::Permit,
+            (true, false) => Expected::Hold,
+            (false, _) => Expected::Deny,
         };
-        let failure = if is != self.expected {
-            Some(format!(
-                "{}, but the case expects the opposite",
-                ruling.public_text()
-            ))
-        } else {
-            let wanted = self.rule.as_deref();
-            let missing = wanted.filter(|rule| !ruling.rules().iter().any(|one| &**one == *rule));
-            missing.map(|rule| {
-                format!(
-                    "{}, but the case expects rule `{}`",
-                    ruling.public_text(),
-                    shown(rule)
-                )
-            })
+        let has_decided = |rule: &str| match is {
+            Expected::Hold => held_by.iter().any(|one| one == rule),
+            Expected::Permit | Expected::Deny => ruling.rules().iter().any(|one| &**one == rule),
         };
+        let unmet = if is == self.expected {
+            let missing = self.rule.as_deref().filter(|rule| !has_decided(rule));
+            missing.map(|rule| format!("rule `{}`", shown(rule)))
+        } else {
+            Some(format!("`{}`", self.expected.word()))
+        };
+        let decision = decision_text(&ruling, &held_by);
+        let failure = unmet.map(|unmet| format!("{decision}, but the case expects {unmet}"));
         CaseResult {
             name: shown(&self.name),
             ruling,
+            held_by,
             failure,
         }
     }
@@ -129,6 +157,27 @@ pub struct Question {
     pub request: PolicyRequest,
     /// The operators and tenants that it refers to.
     pub directory: Directory,
+    pub(crate) call: DescribedCall,
+}
+
+/// The facts in a request's `context` that only approval rules read.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct DescribedCall {
+    method: Option<String>,
+    path: Option<String>,
+    tool: Option<String>,
+    json: String,
+}
+
+impl DescribedCall {
+    pub(crate) fn content(&self) -> CallContent<'_> {
+        CallContent {
+            method: self.method.as_deref(),
+            path: self.path.as_deref(),
+            tool: self.tool.as_deref(),
+            json: self.json.as_bytes(),
+        }
+    }
 }
 
 /// Reads one request.
@@ -137,10 +186,7 @@ pub struct Question {
 /// The request is malformed, with the position.
 pub fn decode_request(bytes: &[u8]) -> Result<Question, Problem> {
     let asked: Asked = yaml::read(bytes, CASES_BYTES_MAX)?;
-    Ok(Question {
-        request: asked.request(),
-        directory: asked.directory(),
-    })
+    Ok(asked.question())
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -210,6 +256,10 @@ struct Circumstances {
     destination: Option<Far>,
     #[serde(deserialize_with = "network")]
     network: Option<(IpAddr, u8)>,
+    method: Option<String>,
+    path: Option<String>,
+    tool: Option<String>,
+    arguments: serde_json::Value,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -252,6 +302,19 @@ impl Listed {
 }
 
 impl Asked {
+    fn question(&self) -> Question {
+        Question {
+            request: self.request(),
+            directory: self.directory(),
+            call: DescribedCall {
+                method: self.context.method.clone(),
+                path: self.context.path.clone(),
+                tool: self.context.tool.clone(),
+                json: self.context.arguments.to_string(),
+            },
+        }
+    }
+
     fn directory(&self) -> Directory {
         let operators = self.operators.iter();
         let operators = operators.map(|(name, listed)| (name.clone(), Arc::new(listed.facts())));
@@ -485,6 +548,48 @@ cases:
         assert!(why.contains("permitted by builtin/tenant-viewer"), "{why}");
     }
 
+    #[test]
+    fn case_shows_whether_an_approval_rule_holds_its_call() {
+        let document = crate::PolicyDocument {
+            name: "shop".parse().unwrap(),
+            version: 1,
+            author: "ada".parse().unwrap(),
+            text: r#"@id("tools") permit (principal, action == Action::"execute", resource == Tool::"acme/shop");
+                @id("refunds") @approval forbid (principal, action == Action::"execute", resource == Tool::"acme/shop")
+                when { context.tool == "refund" && context.arguments.amount > 100 };"#.to_owned(),
+        };
+        let source = Source {
+            epoch: 1,
+            owner: None,
+            documents: &[document],
+        };
+        let engine = Arc::new(load(&source).unwrap());
+        let failure = |context: &str, expect: &str| {
+            let request = format!(
+                "{{principal: acme/desk, action: execute, resource: 'tool:acme/shop', context: {{{context}}}}}"
+            );
+            let file = format!("cases: [{{name: a, request: {request}, expect: {expect}}}]");
+            Cases::decode(file.as_bytes())
+                .unwrap()
+                .run(&engine)
+                .remove(0)
+                .failure
+        };
+        for (context, expect) in [
+            ("tool: refund, arguments: {amount: 100}", "permit"),
+            (
+                "tool: refund, arguments: {amount: 100.01}",
+                "hold, rule: shop/refunds",
+            ),
+            ("tool: price", "permit"),
+            ("tool: refund", "hold"),
+        ] {
+            assert_eq!(failure(context, expect), None, "{context}");
+        }
+        let why = failure("tool: refund, arguments: {amount: 500}", "permit").unwrap();
+        assert!(why.contains("held for approval by shop/refunds"), "{why}");
+    }
+
     #[track_caller]
     fn refused(find: &str, replace: &str, line: usize) {
         assert!(FILE.contains(find));
@@ -535,6 +640,7 @@ tenants: {acme: {owner: eve}}
         let Question {
             request: asked,
             directory,
+            ..
         } = asked;
         assert_eq!(directory.operators.len(), 1);
         assert_eq!(directory.tenant_owners.len(), 1);

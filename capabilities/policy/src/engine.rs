@@ -6,13 +6,14 @@ use std::{
 };
 
 use caxton_capabilities::{
-    ApprovalTerms, CallFacts, Name, Policies, PolicyRequest, RuleName, Ruling,
+    ApprovalTerms, CallFacts, Name, Policies, PolicyRequest, PrincipalId, RuleName, Ruling,
 };
 use cedar_policy::{Authorizer, Decision, PolicySet, Response, Schema};
 
 use crate::{
-    approval::{self, ApprovalRule},
+    approval::{self, ApprovalRule, CallContent},
     cache::{Cache, Key},
+    cases::Question,
     clock::Zones,
     directory::Directory,
     facts::to_cedar,
@@ -93,10 +94,7 @@ impl Policies for Engine {
         requests: &[PolicyRequest],
         call: CallFacts<'_>,
     ) -> Option<ApprovalTerms> {
-        let Compiled {
-            approvals, zones, ..
-        } = &*self.compiled;
-        approval::terms(approvals, requests, call, zones, &self.directory)
+        self.terms(requests, call.into())
     }
 }
 
@@ -204,6 +202,27 @@ impl Engine {
             passed_over: self.compiled.rules.len().saturating_sub(considered.len()),
             considered,
         }
+    }
+
+    /// The approval rules that would hold the request of `question` as a call, once it is permitted.
+    #[must_use]
+    pub fn holding_rules(&self, question: &Question) -> Vec<String> {
+        // Only agents make calls.
+        if !matches!(question.request.principal.id, PrincipalId::Agent(_)) {
+            return Vec::new();
+        }
+        let terms = self.terms(
+            std::slice::from_ref(&question.request),
+            question.call.content(),
+        );
+        terms.map(|terms| terms.rules).unwrap_or_default()
+    }
+
+    fn terms(&self, requests: &[PolicyRequest], call: CallContent<'_>) -> Option<ApprovalTerms> {
+        let Compiled {
+            approvals, zones, ..
+        } = &*self.compiled;
+        approval::terms(approvals, requests, call, zones, &self.directory)
     }
 
     /// Checks a new or changed document more strictly than [`load`](crate::load), which must accept all stored ones.

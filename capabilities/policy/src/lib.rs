@@ -30,7 +30,9 @@ mod stack;
 mod tests;
 mod yaml;
 
-pub use cases::{CASES_BYTES_MAX, Case, CaseResult, Cases, Question, decode_request};
+pub use cases::{
+    CASES_BYTES_MAX, Case, CaseResult, Cases, Question, decision_text, decode_request,
+};
 pub use clock::ZONES_MAX;
 pub use directory::Directory;
 pub use document::{

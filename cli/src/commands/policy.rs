@@ -16,7 +16,7 @@ use caxton_api::{
 use caxton_capabilities::Name;
 use caxton_policy::{
     CASES_BYTES_MAX, Cases, Considered, DOCUMENT_BYTES_MAX, Engine, Lint, PolicyDocument, Said,
-    Source, TEXT_BYTES_MAX, decode_request, import, lint, load,
+    Source, TEXT_BYTES_MAX, decision_text, decode_request, import, lint, load,
 };
 use serde_json::{Value, json};
 
@@ -105,7 +105,7 @@ fn test(app: &App, cases: &Path, force: &PolicyFiles) -> Result<Exit, CliError> 
             json!({
                 "name": outcome.name,
                 "state": state,
-                "ruling": outcome.ruling.public_text(),
+                "ruling": decision_text(&outcome.ruling, &outcome.held_by),
                 "failure": outcome.failure,
             })
         })
@@ -127,10 +127,13 @@ fn explained(app: &App, request: &Path, force: &PolicyFiles) -> Result<Exit, Cli
     let engine = engine(force)?;
     let text = read_text(request, CASES_BYTES_MAX)?;
     let asked = decode_request(text.as_bytes()).map_err(|problem| invalid(request, &problem))?;
-    let explanation = engine.beside(asked.directory).explain(&asked.request);
+    let engine = engine.beside(asked.directory.clone());
+    let explanation = engine.explain(&asked.request);
+    let mut held_by = engine.holding_rules(&asked);
+    held_by.retain(|_| explanation.ruling.is_permit());
     let evaluated = Evaluated {
         permitted: explanation.ruling.is_permit(),
-        ruling: explanation.ruling.public_text(),
+        ruling: decision_text(&explanation.ruling, &held_by),
         epoch: EPOCH,
         considered: explanation.considered.iter().map(considered).collect(),
         passed_over: u64::try_from(explanation.passed_over).unwrap_or(u64::MAX),

@@ -14,11 +14,46 @@ use crate::{
     stack::with_room,
 };
 
+/// The facts of a call that only approval rules read. A rule that reaches a missing one holds the call.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct CallContent<'a> {
+    pub(crate) method: Option<&'a str>,
+    pub(crate) path: Option<&'a str>,
+    /// Without its server or database.
+    pub(crate) tool: Option<&'a str>,
+    /// The arguments, body or content.
+    pub(crate) json: &'a [u8],
+}
+
+impl<'a> From<CallFacts<'a>> for CallContent<'a> {
+    fn from(facts: CallFacts<'a>) -> Self {
+        let none = Self::default();
+        match facts {
+            CallFacts::Http { target, body } => Self {
+                method: Some(&target.method),
+                path: Some(&target.path),
+                json: body,
+                ..none
+            },
+            CallFacts::Tool { name, arguments } | CallFacts::Database { name, arguments } => Self {
+                tool: name.split_once('/').map(|(_server, tool)| tool),
+                json: arguments.as_bytes(),
+                ..none
+            },
+            CallFacts::Message { content, .. } => Self {
+                json: content,
+                ..none
+            },
+            CallFacts::Model { .. } => none,
+        }
+    }
+}
+
 /// The strictest terms of the rules that hold `facts` for any of `requests`.
 pub(crate) fn terms(
     rules: &[Arc<ApprovalRule>],
     requests: &[PolicyRequest],
-    facts: CallFacts<'_>,
+    facts: CallContent<'_>,
     zones: &Zones,
     directory: &Directory,
 ) -> Option<ApprovalTerms> {
@@ -69,7 +104,7 @@ fn candidates<'rules>(
 }
 
 struct Call<'a> {
-    facts: CallFacts<'a>,
+    facts: CallContent<'a>,
     zones: &'a Zones,
     directory: &'a Directory,
     arguments: OnceCell<Argument>,
@@ -79,7 +114,9 @@ impl Call<'_> {
     fn is_held_by(&self, rule: &ApprovalRule, request: &PolicyRequest) -> bool {
         // The first attempt has no arguments, so the JSON is parsed only if a condition reaches one.
         let applies = self.evaluate(rule, request, self.attributes()).or_else(|| {
-            let arguments = self.arguments.get_or_init(|| Argument::parse(self.json()));
+            let arguments = self
+                .arguments
+                .get_or_init(|| Argument::parse(self.facts.json));
             let mut attributes = self.attributes();
             let types = &rule.conditions.arguments;
             attributes.push(("arguments", types.select(arguments, Argument::integer)?));
@@ -109,33 +146,17 @@ impl Call<'_> {
     fn attributes(&self) -> Attributes {
         let text = RestrictedExpression::new_string;
         let mut attributes = Vec::new();
-        match self.facts {
-            CallFacts::Http { target, .. } => {
-                attributes.push(("method", text(target.method.to_ascii_uppercase())));
-                if is_plain_path(&target.path) {
-                    // Many servers ignore the case of a path.
-                    attributes.push(("path", text(target.path.to_ascii_lowercase())));
-                }
-            }
-            CallFacts::Tool { name, .. } | CallFacts::Database { name, .. } => {
-                if let Some((_server, tool)) = name.split_once('/') {
-                    attributes.push(("tool", text(tool.to_owned())));
-                }
-            }
-            CallFacts::Model { .. } | CallFacts::Message { .. } => {}
+        if let Some(method) = self.facts.method {
+            attributes.push(("method", text(method.to_ascii_uppercase())));
+        }
+        if let Some(path) = self.facts.path.filter(|path| is_plain_path(path)) {
+            // Many servers ignore the case of a path.
+            attributes.push(("path", text(path.to_ascii_lowercase())));
+        }
+        if let Some(tool) = self.facts.tool {
+            attributes.push(("tool", text(tool.to_owned())));
         }
         attributes
-    }
-
-    fn json(&self) -> &[u8] {
-        match self.facts {
-            CallFacts::Http { body, .. } => body,
-            CallFacts::Tool { arguments, .. } | CallFacts::Database { arguments, .. } => {
-                arguments.as_bytes()
-            }
-            CallFacts::Message { content, .. } => content,
-            CallFacts::Model { .. } => &[],
-        }
     }
 }
 

@@ -20,5 +20,5 @@ mod fractions;
 mod rule;
 
 pub(crate) use conditions::misplaced_fact;
-pub(crate) use evaluate::terms;
+pub(crate) use evaluate::{CallContent, terms};
 pub(crate) use rule::ApprovalRule;

@@ -17,7 +17,7 @@ use caxton_api::{
     },
 };
 use caxton_capabilities::{Name, Policies as _, PolicyRequest, PrincipalId, hex::hex};
-use caxton_policy::{Engine, Said, decode_request, lint};
+use caxton_policy::{Engine, Said, decision_text, decode_request, lint};
 use sha2::{Digest as _, Sha256};
 
 use super::{missing, operator};
@@ -159,12 +159,21 @@ pub(crate) async fn evaluate_policies(call: &Call) -> Answer<Json<Evaluated>> {
         .classification
         .take()
         .or_else(|| context.class_of_request(&question.request.principal.id, &resource.id));
-    Ok(Json(explain(&engine, &question.request)))
+    Ok(Json(explain(
+        &engine,
+        &question.request,
+        engine.holding_rules(&question),
+    )))
 }
 
-/// The decision of the policies on a request, with the result of each rule.
-pub(super) fn explain(engine: &Engine, request: &PolicyRequest) -> Evaluated {
+/// The decision of the policies on a request, with the result of each rule. `held_by` has the approval rules that apply.
+pub(super) fn explain(
+    engine: &Engine,
+    request: &PolicyRequest,
+    mut held_by: Vec<String>,
+) -> Evaluated {
     let explanation = engine.explain(request);
+    held_by.retain(|_| explanation.ruling.is_permit());
     let considered = explanation.considered.iter().map(|one| ConsideredRule {
         rule: one.rule.to_string(),
         effect: if one.permits { "permit" } else { "forbid" }.to_owned(),
@@ -177,7 +186,7 @@ pub(super) fn explain(engine: &Engine, request: &PolicyRequest) -> Evaluated {
     });
     Evaluated {
         permitted: explanation.ruling.is_permit(),
-        ruling: explanation.ruling.public_text(),
+        ruling: decision_text(&explanation.ruling, &held_by),
         epoch: engine.epoch(),
         considered: considered.collect(),
         passed_over: count(explanation.passed_over),

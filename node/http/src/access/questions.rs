@@ -69,7 +69,7 @@ fn answer(
         Ok(_) | Err(_) => None,
     };
     let decide = |engine: &Engine| {
-        let mut decision = explain(engine, request);
+        let mut decision = explain(engine, request, Vec::new());
         decision
             .considered
             .retain(|_| has_rules && snapshot.is_none());
