@@ -199,14 +199,15 @@ fn join_token_use_limit_is_enforced_and_refusals_give_the_reason() -> Result<()>
     ensure!(!listed.text().contains(secret), "the list shows a secret");
     let listed = listed.json()?;
     let tokens = listed["items"].as_array().context("no items")?;
-    // `made_by` is the former name of `created_by`.
-    let is_named_twice =
-        |token: &Value| token["created_by"] != "" && token["created_by"] == token["made_by"];
-    ensure!(tokens.iter().all(is_named_twice), "{listed}");
+    let has_creator = |token: &Value| {
+        token["created_by"]
+            .as_str()
+            .is_some_and(|name| !name.is_empty())
+    };
+    ensure!(tokens.iter().all(has_creator), "{listed}");
     let id = rest.rsplit('.').next().context("no id")?;
     home.run(["revoke", "join-token", id])?.expect(0)?;
-    // The former name of the command.
-    home.run(["token", "revoke", "--join", id])?.expect(3)?;
+    home.run(["revoke", "join-token", id])?.expect(3)?;
     refused(&good, "unknown join token")?;
     for node in [member, other, first] {
         ensure!(node.stop()?.success());
@@ -229,8 +230,8 @@ fn removed_member_is_refused_and_its_name_can_be_reused() -> Result<()> {
     for context in ["dev", "node-2", "node-3"] {
         eventually(&home, context, &all)?;
     }
-    home.run(["cluster", "remove", "node-3"])?.expect(2)?;
-    home.run(["cluster", "remove", "node-3", "--yes"])?
+    home.run(["cluster", "delete", "node-3"])?.expect(2)?;
+    home.run(["cluster", "delete", "node-3", "--yes"])?
         .expect(0)?;
     let rest = [("node-1", "alive"), ("node-2", "alive")];
     for context in ["dev", "node-2"] {
@@ -419,7 +420,7 @@ fn removed_member_rejoins_with_a_new_token_and_keeps_its_agents() -> Result<()> 
         "--name",
     ];
     home.run(deploy.into_iter().chain(["second"]))?.expect(0)?;
-    home.run(["cluster", "remove", "node-2", "--yes"])?
+    home.run(["cluster", "delete", "node-2", "--yes"])?
         .expect(0)?;
     ensure!(member.stop()?.success());
     let refused = start(&earlier)

@@ -13,7 +13,6 @@ mod mirror;
 mod network;
 mod node;
 mod partitions;
-mod released_api;
 mod remote;
 mod remote_messages;
 mod restored_access;

@@ -272,15 +272,12 @@ impl Client {
         Err(CliError::quiet(Exit::Ok))
     }
 
-    /// What a request would do; none if the node is of an earlier release, which has no dry runs.
+    /// What a request would do.
     ///
     /// # Errors
     /// As [`Self::succeed`]: the request would be refused.
-    pub async fn plan(&self, request: Request) -> Result<Option<DryRun>, CliError> {
-        match self.call(request.query("dry_run", true)).await {
-            Err(error) if error.status == Some(400) => Ok(None),
-            plan => plan.map(Some),
-        }
+    pub async fn plan(&self, request: Request) -> Result<DryRun, CliError> {
+        self.call(request.query("dry_run", true)).await
     }
 
     async fn until_admitted(&self, request: Request) -> Result<Response, CliError> {

@@ -45,15 +45,15 @@ impl Question<'_> {
         if self.is_answered(app) || !app.terminal.can_ask() {
             return self.ask(app);
         }
-        match client.plan(request.clone()).await? {
-            Some(plan) if !plan.changes => Ok(()),
-            Some(plan) => Question {
-                effect: &plan.effect,
-                ..self
-            }
-            .ask(app),
-            None => self.ask(app),
+        let plan = client.plan(request.clone()).await?;
+        if !plan.changes {
+            return Ok(());
         }
+        Question {
+            effect: &plan.effect,
+            ..self
+        }
+        .ask(app)
     }
 
     /// Asks about the known consequence.

@@ -46,10 +46,7 @@ pub(super) async fn run(app: &App, command: TokenCommand) -> Result<Exit, CliErr
                 let tokens: Vec<JoinToken> = client
                     .list_limited(Request::get(paths::JOIN_TOKENS), paging.limit)
                     .await?;
-                app.terminal.list(
-                    &shapes::JOIN_TOKEN,
-                    &Vec::from_iter(tokens.into_iter().map(with_creator)),
-                )
+                app.terminal.list(&shapes::JOIN_TOKEN, &tokens)
             })
             .await
         }
@@ -78,7 +75,7 @@ async fn create(app: &App, args: CreateToken) -> Result<Exit, CliError> {
         hosts: args.hosts,
     };
     let request = Request::new(Method::POST, paths::JOIN_TOKENS).json(&new)?;
-    let made = with_creator(app.client()?.call(request).await?);
+    let made: JoinToken = app.client()?.call(request).await?;
     if !app.terminal.format.is_human() {
         app.terminal.item(&shapes::JOIN_TOKEN, &made)?;
         return Ok(Exit::Ok);
@@ -94,26 +91,4 @@ async fn create(app: &App, args: CreateToken) -> Result<Exit, CliError> {
         "  valid for {nodes}, for {ttl:?}; secret, and shown only once\n  next  caxton node start --join HOST:PORT --token-stdin    on the new machine"
     ));
     Ok(Exit::Ok)
-}
-
-/// Fills in `created_by`, which nodes of earlier releases call `made_by`.
-fn with_creator(mut token: JoinToken) -> JoinToken {
-    if token.created_by.is_empty() {
-        token.created_by.clone_from(&token.made_by);
-    }
-    token
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn creator_is_shown_for_tokens_of_earlier_releases() {
-        let token = serde_json::json!({
-            "id": "ad12", "created_at": "", "expires_at": "", "uses": 1, "uses_left": 1, "made_by": "operator:ann",
-        });
-        let token = with_creator(serde_json::from_value(token).unwrap());
-        assert_eq!(token.created_by, "operator:ann");
-    }
 }

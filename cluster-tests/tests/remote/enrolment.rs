@@ -307,14 +307,15 @@ fn enrolment_beyond_a_quota_does_not_use_the_token() -> Result<()> {
 }
 
 #[test]
-fn folder_follows_xdg_state_home_unless_the_device_is_in_the_home_folder() -> Result<()> {
+fn folder_follows_xdg_state_home() -> Result<()> {
     let mut device = Device::new(Vec::new())?;
     let state = device.home.path().join("state");
     device.home.set("XDG_STATE_HOME", state.to_string_lossy());
-    for folder in [state.join("caxton/device"), device.folder()] {
-        let error = device.home.run(["agent", "status"])?.stderr;
-        assert!(error.contains(&*folder.to_string_lossy()), "{error}");
-        fs::create_dir_all(device.folder())?;
-    }
+    fs::create_dir_all(device.folder())?;
+    let error = device.home.run(["agent", "status"])?.stderr;
+    assert!(
+        error.contains(&*state.join("caxton/device").to_string_lossy()),
+        "{error}"
+    );
     Ok(())
 }

@@ -132,7 +132,6 @@ fn shape(id: &str, row: &TokenRow) -> JoinToken {
         uses: row.uses,
         uses_left: row.uses_left,
         created_by: row.made_by.clone(),
-        made_by: row.made_by.clone(),
         token: None,
     }
 }

@@ -98,11 +98,7 @@ impl Settings {
                 .map(PathBuf::from)
         };
         let at_home = variable("HOME").map(|home| home.join(".local/state"));
-        // 0.1 has ignored the variable, so its devices are in the home folder.
-        let has_device = |state: &PathBuf| state.join("caxton/device").exists();
-        let state = variable("XDG_STATE_HOME")
-            .filter(|named| has_device(named) || !at_home.as_ref().is_some_and(has_device))
-            .or(at_home);
+        let state = variable("XDG_STATE_HOME").or(at_home);
         let folder = flags
             .dir
             .clone()

@@ -44,8 +44,7 @@ pub const STATUS: Shape = Shape {
 
 /// Messages in the live stream.
 pub const MESSAGE_EVENT: Shape = Shape {
-    // Scripts read this released name.
-    kind: "Passing",
+    kind: "MessageEvent",
     plural: "messages",
     name: message,
     columns: &[

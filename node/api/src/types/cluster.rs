@@ -165,13 +165,8 @@ pub struct JoinToken {
     pub uses: u32,
     /// Number of nodes that can still join.
     pub uses_left: u32,
-    /// Who created the token. Nodes of earlier versions return only `made_by`.
-    #[serde(default)]
-    #[cfg_attr(test, schema(required))]
+    /// Who created the token.
     pub created_by: String,
-    /// Former name of `created_by`, with the same value.
-    #[cfg_attr(test, schema(deprecated))]
-    pub made_by: String,
     /// The secret token, only in the response that creates it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,
