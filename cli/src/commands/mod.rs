@@ -85,7 +85,6 @@ use crate::{
     exit::Exit,
     explain,
     fixes::Invocation,
-    node::secret_file,
     render::{Format, Shape, Terminal, shapes},
     suggest,
     values::{sanitize, shell_word},
@@ -142,15 +141,6 @@ impl App {
             .with_terminal(self.terminal.clone())
             .with_dry_run(self.global.is_dry_run))
     }
-
-    /// Warns if other users can read the file of `--api-key-file`. Other secrets are refused then; this file was accepted
-    /// before, and scripts create it with the usual permissions.
-    fn warn_of_exposed_key(&self) {
-        let file = self.global.api_key_file.as_deref();
-        if let Some(Ok(Err(exposed))) = file.map(secret_file::check) {
-            self.terminal.hint(&format!("warning: {exposed}"));
-        }
-    }
 }
 
 /// Runs one command.
@@ -166,7 +156,6 @@ async fn dispatch(app: &App, command: Option<Command>) -> Result<Exit, CliError>
     let Some(mut command) = command else {
         return help::welcome(app);
     };
-    app.warn_of_exposed_key();
     ids::name_agents(app, &mut command).await?;
     match command {
         Command::Plain(command) => plain::run(app, command).await,

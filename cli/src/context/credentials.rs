@@ -79,21 +79,22 @@ impl ClientCertificate {
 /// # Errors
 /// The file cannot be read, or other users can read it.
 pub fn read_secret_text(path: &Path) -> Result<String, CliError> {
+    let text = read_text(path)?;
     if let Ok(Err(exposed)) = secret_file::check(path) {
         let what = format!("{} is readable by other users", path.display());
         return Err(
             CliError::new(&explain::INPUT, Exit::Usage, what).fix(exposed.remedy.to_string())
         );
     }
-    read_text(path)
+    Ok(text)
 }
 
 /// Reads the API key in a file.
 ///
 /// # Errors
-/// The file cannot be read, or does not contain an API key.
+/// The file cannot be read, other users can read it, or it does not contain an API key.
 pub fn read_api_key(path: &Path) -> Result<Secret, CliError> {
-    Secret::api_key(&read_text(path)?, &path.display().to_string())
+    Secret::api_key(&read_secret_text(path)?, &path.display().to_string())
 }
 
 /// Reads a text file that the user named, in any common encoding.

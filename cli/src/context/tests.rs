@@ -245,12 +245,12 @@ fn api_keys_are_read_in_any_common_encoding() {
     contexts
         .save("dev", &example("https://127.0.0.1:8443"))
         .unwrap();
-    let file = home.path().join("key");
+    let file = tempfile::NamedTempFile::new_in(home.path()).unwrap();
     let resolve = |variable: Option<&str>| {
         let pairs = variable.map(|text| ("CAXTON_API_KEY", text));
         let wanted = Wanted {
             context: Some("dev".into()),
-            api_key_file: variable.is_none().then(|| file.clone()),
+            api_key_file: variable.is_none().then(|| file.path().to_owned()),
             ..Wanted::default()
         };
         let environment = Environment::from_pairs(pairs);

@@ -38,19 +38,16 @@ fn context_add_suggests_selecting_the_new_context() {
 }
 
 #[test]
-fn api_key_file_readable_by_others_is_accepted_with_a_warning() {
+fn api_key_file_readable_by_others_is_refused() {
     let home = Home::with_absent_node();
     let line = "context add there --server https://127.0.0.1:1 --ca-file ca.pem --api-key-file key";
-    let add = |mode: u32, more: &str| {
-        let key = home.path().join("key");
-        fs::set_permissions(&key, fs::Permissions::from_mode(mode)).unwrap();
-        let ran = home.run(&format!("{line}{more}").split(' ').collect::<Vec<_>>());
-        assert_eq!(ran.code, 0, "{ran:?}");
+    fs::set_permissions(home.path().join("key"), fs::Permissions::from_mode(0o644)).unwrap();
+    for line in [line, "whoami --api-key-file key"] {
+        let ran = home.run(&line.split(' ').collect::<Vec<_>>());
+        assert_eq!(ran.code, 2, "{ran:?}");
         assert!(!ran.err.contains("cxk_secret"), "{}", ran.err);
-        ran.err.contains("warning: ") && ran.err.contains("chmod 600 key")
-    };
-    assert!(add(0o644, "") && !add(0o600, ""));
-    assert!(!add(0o644, " --quiet") && !add(0o644, " -o json"));
+        assert!(ran.err.contains("chmod 600 key"), "{}", ran.err);
+    }
 }
 
 #[test]

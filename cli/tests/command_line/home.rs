@@ -47,7 +47,9 @@ impl Home {
         let home = Self::new();
         let authority = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
         fs::write(home.path().join("ca.pem"), authority.cert.pem()).unwrap();
-        fs::write(home.path().join("key"), "cxk_secret\n").unwrap();
+        let key = home.path().join("key");
+        fs::write(&key, "cxk_secret\n").unwrap();
+        fs::set_permissions(&key, fs::Permissions::from_mode(0o600)).unwrap();
         let port = TcpListener::bind("127.0.0.1:0")
             .unwrap()
             .local_addr()

@@ -1,6 +1,8 @@
 //! Output formats and exit codes against a running node: only data on standard output, one document shape, and the exit
 //! codes that scripts use.
 
+use std::os::unix::fs::PermissionsExt as _;
+
 use anyhow::Result;
 use caxton_api::codes;
 use caxton_cluster_tests::{
@@ -121,6 +123,7 @@ async fn failures_report_their_exit_code_and_error_code() -> Result<()> {
     create_resources(&home, &operator).await?;
     let wrong_key = home.path().join("wrong");
     std::fs::write(&wrong_key, format!("cxk1_{}\n", "0".repeat(64)))?;
+    std::fs::set_permissions(&wrong_key, std::fs::Permissions::from_mode(0o600))?;
     let wrong_key = wrong_key.to_str().unwrap().to_owned();
     let sick = home.path().join("sick.wasm");
     std::fs::write(&sick, journal('X', TRAP_ON_HEALTH)?)?;
