@@ -54,7 +54,7 @@ fn job_is_completed_by_another_counter_when_one_is_removed() -> Result<()> {
     while !failed()? {
         std::thread::yield_now();
     }
-    home.run(["agent", "remove", "a-doomed", "--yes"])?
+    home.run(["agent", "delete", "a-doomed", "--yes"])?
         .expect(0)?;
     let answer = job.wait_with_output()?;
     assert_eq!(

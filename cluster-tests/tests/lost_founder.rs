@@ -128,7 +128,7 @@ fn cluster_goes_on_without_its_founder_and_its_old_disk_revives_nothing() -> Res
     } else {
         "node-2"
     };
-    for command in [&["remove", other, "--yes"][..], &["leave", "--yes"]] {
+    for command in [&["delete", other, "--yes"][..], &["leave", "--yes"]] {
         let refused = home.run([&["--context", leads, "cluster"], command].concat())?;
         ensure!(
             refused.stderr.contains("first start or remove node-1"),
@@ -175,7 +175,7 @@ fn destroyed_founder_is_replaced_under_its_name() -> Result<()> {
     first.kill()?;
     fs::remove_dir_all(home.path().join(".local/share/caxton/dev/node-1"))?;
     let leads = leader(&home, &["node-2", "node-3"])?;
-    let remove = ["--context", leads, "cluster", "remove", "node-1", "--yes"];
+    let remove = ["--context", leads, "cluster", "delete", "node-1", "--yes"];
     home.run(remove)?.expect(0)?;
     let first = join(&home, leads, "node-1", &second.mesh_address()?)?;
     for context in ["node-2", "node-3"] {
@@ -290,7 +290,7 @@ fn removed_node_accepts_no_durable_messages() -> Result<()> {
     ]
     .concat();
     home.run(&send)?.expect(0)?;
-    home.run(["cluster", "remove", "node-2", "--yes"])?
+    home.run(["cluster", "delete", "node-2", "--yes"])?
         .expect(0)?;
     let is_refused = |()| {
         let sent = home.run(&send);

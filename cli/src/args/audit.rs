@@ -142,19 +142,19 @@ mod tests {
             Cli::try_parse_from(words.into_iter().chain(line.split(' '))).is_ok()
         };
         for line in [
-            "--folder f",
-            "--folder f --head h --growing",
+            "--dir f",
+            "--dir f --head h --growing",
             "--export e --head h",
-            "--folder f --witness w --witness v --quorum 2",
+            "--dir f --witness w --witness v --quorum 2",
         ] {
             assert!(parses(line), "{line}");
         }
         for line in [
             "--head h",
-            "--folder f --quorum 1",
-            "--folder f --witness w --quorum 0",
+            "--dir f --quorum 1",
+            "--dir f --witness w --quorum 0",
             "--export e",
-            "--export e --folder f --head h",
+            "--export e --dir f --head h",
             "--export e --head h --growing",
         ] {
             assert!(!parses(line), "{line}");

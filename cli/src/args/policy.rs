@@ -162,16 +162,16 @@ mod tests {
             "caxton policy explain r --node --policy a",
             "caxton policy apply a.yaml b.cedar --dry-run",
             "caxton policy apply a.yaml --force",
-            "caxton policy remove messages",
+            "caxton policy delete messages",
             "caxton policy rm messages --yes --force",
-            "caxton policy remove messages --yes",
+            "caxton policy delete messages --yes",
         ] {
             assert!(parses(line), "{line}");
         }
         for line in [
             "caxton policy explain r --node --owner ada",
             "caxton policy apply",
-            "caxton policy remove",
+            "caxton policy delete",
         ] {
             assert!(!parses(line), "{line}");
         }

@@ -193,7 +193,7 @@ mod tests {
 
     #[test]
     fn group_remove_is_another_word_for_delete() {
-        let words = ["caxton", "group", "remove", "staff", "laptop"].map(Into::into);
+        let words = ["caxton", "group", "delete", "staff", "laptop"].map(Into::into);
         let command = parse(&words).unwrap().command;
         assert!(matches!(
             command,

@@ -134,7 +134,7 @@ impl Work<'_> {
 
 /// Shows new lines of the agent's log, also after a restart of the node.
 async fn follow_log(app: &App, agent: &str, deployed: &Notify) -> Result<Exit, CliError> {
-    let mut flags = vec!["--follow", "--tail=0"];
+    let mut flags = vec!["--watch", "--tail=0"];
     loop {
         let words = [flags.as_slice(), &[agent]].concat();
         let log: Logs = arguments(&words)?;
@@ -148,10 +148,10 @@ async fn follow_log(app: &App, agent: &str, deployed: &Notify) -> Result<Exit, C
         if error.exit == Exit::NotFound {
             // The log of a new agent is shown from its first line.
             deployed.notified().await;
-            flags = vec!["--follow"];
+            flags = vec!["--watch"];
         } else if is_away {
             sleep(RECONNECT_EVERY).await;
-            flags = vec!["--follow", "--tail=0"];
+            flags = vec!["--watch", "--tail=0"];
         } else {
             return Err(error);
         }
@@ -175,7 +175,7 @@ mod tests {
 
     #[test]
     fn log_and_message_commands_accept_the_arguments() {
-        let log: Logs = arguments(&["--follow", "--tail=0", "acme/billing"]).unwrap();
+        let log: Logs = arguments(&["--watch", "--tail=0", "acme/billing"]).unwrap();
         assert!(log.follow && log.tail == Some(0));
         let words = ["--to", "acme/billing", "--content=--x", "--wait"];
         let message: SendArgs = arguments(&words).unwrap();

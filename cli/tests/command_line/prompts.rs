@@ -13,7 +13,7 @@ use crate::home::Home;
 #[test]
 fn remove_commands_need_yes_without_a_terminal() {
     let home = Home::with_absent_node();
-    let ran = home.run(&["agent", "remove", "billing"]);
+    let ran = home.run(&["agent", "delete", "billing"]);
     assert_eq!(ran.code, 2);
     assert!(
         ran.err.contains("CX1003") && ran.err.contains("--yes"),
@@ -21,13 +21,13 @@ fn remove_commands_need_yes_without_a_terminal() {
         ran.err
     );
     assert_eq!(
-        home.run(&["agent", "remove", "billing", "--yes"]).code,
+        home.run(&["agent", "delete", "billing", "--yes"]).code,
         6,
         "the request is sent"
     );
-    assert_eq!(home.run(&["context", "remove", "here"]).code, 2);
-    assert_eq!(home.run(&["context", "remove", "here", "--yes"]).code, 0);
-    assert_eq!(home.run(&["context", "remove", "here", "--yes"]).code, 3);
+    assert_eq!(home.run(&["context", "delete", "here"]).code, 2);
+    assert_eq!(home.run(&["context", "delete", "here", "--yes"]).code, 0);
+    assert_eq!(home.run(&["context", "delete", "here", "--yes"]).code, 3);
 }
 
 #[test]
@@ -39,11 +39,11 @@ fn revoke_and_block_commands_need_yes_without_a_terminal() {
         &["revoke", "operator", "ada"],
         &["revoke", "agent", "acme/billing"],
         &["revoke", "deployment", "acme/billing@3"],
-        &["apikey", "revoke", "laptop"],
-        &["token", "revoke", "tok_00000000000000000000000001"],
+        &["revoke", "key", "laptop"],
+        &["revoke", "token", "tok_00000000000000000000000001"],
         &["tenant", "block", "acme"],
-        &["policy", "remove", "messages"],
-        &["agents", "freeze", "--all"],
+        &["policy", "delete", "messages"],
+        &["agent", "freeze", "--all"],
         &["agent", "kv", "delete", "billing", "total"],
     ] {
         let ran = home.run(args);
@@ -96,7 +96,7 @@ fn ctrl_c_ends_every_prompt() {
     let home = Home::with_absent_node();
     for (line, prompt) in [
         ("context delete here", "Type here to confirm:"),
-        ("context remove here", "Type here to confirm:"),
+        ("context delete here", "Type here to confirm:"),
     ] {
         // Several tries, to find a race between the prompt and the signal handler.
         for _ in 0..5 {

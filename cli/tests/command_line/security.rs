@@ -57,8 +57,7 @@ fn no_passphrase_file_is_created_for_an_existing_authority() {
 fn cluster_init_suggests_selecting_its_context() {
     let home = Home::with_absent_node();
     home.write_passphrase();
-    let line =
-        "cluster init --name acme.example --data data --node node-1 --passphrase-file phrase";
+    let line = "cluster init --trust-domain acme.example --data data --node node-1 --passphrase-file phrase";
     let ran = home.run(&line.split(' ').collect::<Vec<_>>());
     assert_eq!(ran.code, 0, "{ran:?}");
     let select = "caxton context select acme.example";

@@ -95,7 +95,7 @@ async fn revoked_api_key_is_refused_and_its_open_streams_end() -> Result<()> {
     let logs = ann.stream(Request::get(logs)).await?;
     let passing = ann.stream(Request::get(paths::MESSAGES_STREAM)).await?;
     // Both streams are idle: nothing is logged and nothing is sent.
-    let revoke = ["apikey", "revoke", "ann", "--reason", "lost", "--yes"];
+    let revoke = ["revoke", "key", "ann", "--reason", "lost", "--yes"];
     home.run(revoke)?.expect(0)?;
     let taken = Instant::now();
     timeout(TIMEOUT, try_join(read_to_end(logs), read_to_end(passing))).await??;

@@ -47,7 +47,7 @@ fn head(home: &Home, key: &Path) -> Result<Value> {
 
 fn verify(home: &Home, folder: &str, key: &Path, more: &[&str]) -> Result<CommandOutput> {
     let key = key.to_str().context("a path that is not UTF-8")?;
-    let words = ["audit", "verify", "--folder", folder, "--key-file", key];
+    let words = ["audit", "verify", "--dir", folder, "--key-file", key];
     home.run([&words, more].concat())
 }
 
@@ -64,7 +64,7 @@ fn audit_log_records_operations_and_refusals_and_verifies_offline() -> Result<()
     for _ in 0..3 {
         home.run([
             "agent",
-            "remove",
+            "delete",
             "ping",
             "--yes",
             "--api-key-file",
@@ -299,7 +299,7 @@ fn audit_log_records_changes_but_not_operations_without_effect() -> Result<()> {
         &["agent", "freeze", "--all", "--yes"],
         &["agent", "freeze", "--all", "--yes"],
         &["agent", "unfreeze"],
-        &["agent", "remove", "ping", "--yes"],
+        &["agent", "delete", "ping", "--yes"],
     ] {
         home.run(words)?.expect(0)?;
     }

@@ -82,7 +82,7 @@ async fn rolled_back_audit_log_is_not_cosigned_and_is_reported() -> Result<()> {
     let own = key_file(&home, "own.pub", field(&seen, "witness_key"))?;
     let other = head(&home, "dev")?;
     let other = key_file(&home, "other.pub", field(&other, "witness_key"))?;
-    let verify = ["audit", "verify", "--folder", &folder, "--key-file", &key];
+    let verify = ["audit", "verify", "--dir", &folder, "--key-file", &key];
     let verify = [&verify[..], &["--growing", "--witness", &other]].concat();
     let report = home.run(&verify)?.expect(0)?;
     ensure!(

@@ -177,7 +177,14 @@ async fn dry_run_and_version_mismatch_change_nothing() -> Result<()> {
         "--dry-run",
     ];
     home.run(plan)?.expect(8)?;
-    let same = ["agent", "deploy", first.as_str(), "--name", AGENT, "--plan"];
+    let same = [
+        "agent",
+        "deploy",
+        first.as_str(),
+        "--name",
+        AGENT,
+        "--dry-run",
+    ];
     home.run(same)?.expect(0)?;
     let stale = [
         "agent",

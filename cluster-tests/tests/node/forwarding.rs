@@ -166,7 +166,7 @@ async fn every_node_serves_agents_of_the_whole_cluster() -> Result<()> {
     let gone = gone.err().context("the agent's node is gone")?;
     ensure!(format!("{gone:?}").contains("`node-3`"), "{gone:?}");
     // The names of a removed node's agents are free.
-    home.run(["cluster", "remove", "node-3", "--yes"])?
+    home.run(["cluster", "delete", "node-3", "--yes"])?
         .expect(0)?;
     until("the agent is deployed on another node", async || {
         Ok(one.run("near", "demo:echo").await.ok())
@@ -382,7 +382,7 @@ async fn name_of_an_agent_that_was_removed_without_a_majority_is_free_later() ->
     for node in nodes.drain(1..) {
         node.kill()?;
     }
-    home.run(["agent", "remove", "near", "--yes"])?.expect(0)?;
+    home.run(["agent", "delete", "near", "--yes"])?.expect(0)?;
     until("a check reports that no node leads", async || {
         let health: Health = one.client.call(Request::get(paths::READY)).await?;
         let mut checks = health.checks.into_iter();

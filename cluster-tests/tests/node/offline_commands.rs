@@ -48,7 +48,7 @@ fn tokens_can_be_issued_attenuated_and_verified_but_not_widened() -> Result<()> 
         "create",
         "--issuer-key-file",
         "<issuer.key>",
-        "--domain",
+        "--trust-domain",
         "acme.example",
     ];
     let terms = [
@@ -84,7 +84,7 @@ fn tokens_can_be_issued_attenuated_and_verified_but_not_widened() -> Result<()> 
             token,
             "--issuer",
             issuer,
-            "--domain",
+            "--trust-domain",
             domain,
         ];
         files.run(&words, code)
@@ -125,7 +125,7 @@ fn tokens_can_be_issued_attenuated_and_verified_but_not_widened() -> Result<()> 
         "<flipped>",
         "--issuer",
         "<issuer.key.pub>",
-        "--domain",
+        "--trust-domain",
         "acme.example",
     ];
     let outcome = files.0.run(words.map(|word| match word.strip_prefix('<') {

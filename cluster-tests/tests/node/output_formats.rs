@@ -66,7 +66,7 @@ async fn read_commands_support_every_output_format() -> Result<()> {
         &format!("message dead-letters show {dead}"),
         &format!("message trace {trace}"),
         &format!("trace show {trace}"),
-        &format!("message status {dead}"),
+        &format!("message show {dead}"),
     ];
     for command in commands {
         let ask = |form: &str| -> Result<CommandOutput> {

@@ -131,7 +131,7 @@ async fn repeated_request_is_recognized_while_its_agent_is_busy_and_after_its_re
     let again = operator.send(&notice, Some("order-1")).await?;
     assert_eq!(again.message, first.message);
     assert!(again.duplicate && again.durable);
-    home.run(["agent", "remove", AGENT, "--yes"])?.expect(0)?;
+    home.run(["agent", "delete", AGENT, "--yes"])?.expect(0)?;
     let again = operator.send(&notice, Some("order-1")).await?;
     assert!(again.duplicate && again.message == first.message);
     let other = operator.send(&notice, Some("order-2")).await.unwrap_err();
@@ -151,7 +151,7 @@ async fn waiting_client_receives_a_failure_when_the_agent_is_removed() -> Result
             Ok(is_stored.then_some(()))
         })
         .await?;
-        home.run(["agent", "remove", AGENT, "--yes"])?.expect(0)
+        home.run(["agent", "delete", AGENT, "--yes"])?.expect(0)
     };
     let request = request();
     let (sent, removed) = tokio::join!(operator.send(&request, None), remove);

@@ -100,7 +100,7 @@ async fn agent_deployed_again_after_a_revoked_deployment_runs_under_a_new_number
     version(&operator, 'A').await?;
     home.run(["revoke", "deployment", "journal@1", "--yes"])?
         .expect(0)?;
-    home.run(["agent", "remove", AGENT, "--yes"])?.expect(0)?;
+    home.run(["agent", "delete", AGENT, "--yes"])?.expect(0)?;
     let deployed = version(&operator, 'B').await?;
     assert_eq!(
         (deployed.outcome.as_str(), deployed.agent.version),

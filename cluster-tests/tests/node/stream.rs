@@ -100,7 +100,9 @@ async fn message_stream_is_filtered_by_agent_and_ends_cleanly() -> Result<()> {
     for agent in ["one", "two", "other"] {
         operator.run(agent, &program).await?;
     }
-    let args = ["message", "stream", "--agents", "one,two", "-o", "ndjson"];
+    let args = [
+        "message", "list", "--watch", "--agents", "one,two", "-o", "ndjson",
+    ];
     let mut follower = Follower::start(&home, &args)?;
     let first = first_event(&operator, &mut follower, &["other", "two", "one"]).await?;
     let mut seen = vec![first];
@@ -160,7 +162,7 @@ async fn agent_log_is_followed_line_by_line() -> Result<()> {
     assert_eq!(follower.interrupt()?.0, Some(130));
 
     // A client that resumes after a line of an agent that was deployed again receives the lines of the new one.
-    home.run(["agent", "remove", "writer", "--yes"])?
+    home.run(["agent", "delete", "writer", "--yes"])?
         .expect(0)?;
     operator.run("writer", &program).await?;
     operator
@@ -189,7 +191,7 @@ async fn stalled_stream_reader_is_disconnected_and_memory_stays_bounded() -> Res
     operator
         .run("busy", &operator.upload(guest("", NOTHING)?).await?)
         .await?;
-    let mut follower = Follower::start(&home, &["message", "stream", "-o", "ndjson"])?;
+    let mut follower = Follower::start(&home, &["message", "list", "--watch", "-o", "ndjson"])?;
     operator
         .run("one", &operator.upload(echo()?).await?)
         .await?;

@@ -91,7 +91,7 @@ async fn dead_letter_follows_its_agent_to_the_node_that_sent_the_message() -> Re
         async || Ok(one.dead_letters().await?.pop()),
     )
     .await?;
-    let remove = ["agent", "remove", "helper", "--yes"];
+    let remove = ["agent", "delete", "helper", "--yes"];
     cluster.home.run(remove)?.expect(0)?;
     deploy(&one, "helper", &[Action::Send("tool")]).await?;
     let replay = ["message", "dead-letters", "replay", &sent.message];
@@ -120,7 +120,7 @@ async fn messages_for_a_removed_node_can_be_delivered_to_its_successor() -> Resu
         Ok((status.state == "done").then_some(()))
     })
     .await?;
-    home.run(["cluster", "remove", "node-2", "--yes"])?
+    home.run(["cluster", "delete", "node-2", "--yes"])?
         .expect(0)?;
     let letter = until("the message to the helper is a dead letter", async || {
         Ok(one.dead_letters().await?.pop())
@@ -255,7 +255,7 @@ async fn restored_disk_revives_no_agent_and_blocks_no_name() -> Result<()> {
     copy(&data, &backup)?;
     let second = home.start_node(&["--name", "node-2"])?;
     operator(&home, "node-2")?.run("late", "demo:echo").await?;
-    for command in ["agent remove gone --yes", "agent remove moved --yes"] {
+    for command in ["agent delete gone --yes", "agent delete moved --yes"] {
         ensure!(through(&home, "node-2", command)?.is_some());
     }
     let one = operator(&home, "dev")?;
@@ -280,7 +280,7 @@ async fn restored_disk_revives_no_agent_and_blocks_no_name() -> Result<()> {
     .await?;
     ensure!(two.agent("helper").await?.state != "stopped");
     // The removal of the copy leaves the agent that has its name now.
-    ensure!(through(&home, "node-2", "agent remove moved --yes")?.is_some());
+    ensure!(through(&home, "node-2", "agent delete moved --yes")?.is_some());
     let answer = two
         .ask(message("default/moved", "request", "hello"))
         .await?;
