@@ -83,3 +83,12 @@ vocabulary!(
         Cancel = "cancel",
     }
 );
+
+impl Performative {
+    /// Whether a message of a client is durable if it names no delivery mode. A `query` is not: it only reads, and a
+    /// durable one would have to wait for the run that it asks about.
+    #[must_use]
+    pub const fn is_durable_by_default(self) -> bool {
+        !matches!(self, Self::Query)
+    }
+}

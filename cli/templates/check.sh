@@ -123,7 +123,7 @@ check_countdown() {
 # check_tasks NAME: a run makes two calls in parallel, sleeps, and leaves memory until its promise is resolved.
 check_tasks() {
     local run answer
-    run=$(caxton message send --quiet --to "$1" --content tasks --delivery at-least-once --jq .message)
+    run=$(caxton message send --quiet --to "$1" --content tasks --jq .message)
     caxton run wait --quiet "$run" --until waiting --timeout 60s
     caxton run resolve --quiet "$run" paid --content three
     answer=$(caxton run wait --quiet "$run" --timeout 60s)

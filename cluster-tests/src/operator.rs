@@ -27,13 +27,14 @@ pub struct Operator {
     pub client: Client,
 }
 
-/// A message with default delivery.
+/// A message that is not durable, unless [`Operator::send`] gives it an idempotency key.
 #[must_use]
 pub fn message(to: &str, performative: &str, content: &str) -> SendMessage {
     SendMessage {
         to: to.to_owned(),
         performative: Some(performative.to_owned()),
         content: Some(content.to_owned()),
+        delivery: Some("at-most-once".to_owned()),
         ..SendMessage::default()
     }
 }
@@ -108,14 +109,18 @@ impl Operator {
             .await
     }
 
-    /// Sends a message, with this idempotency key if there is one.
+    /// Sends a message. With an idempotency key it is durable.
     ///
     /// # Errors
     /// The node refuses the message.
     pub async fn send(&self, message: &SendMessage, key: Option<&str>) -> Result<Sent, CliError> {
+        let message = SendMessage {
+            delivery: message.delivery.clone().filter(|_| key.is_none()),
+            ..message.clone()
+        };
         let request = Request::new("POST".parse().map_err(bad)?, paths::MESSAGES)
             .header_if("idempotency-key", key.map(str::to_owned))
-            .json(message)?
+            .json(&message)?
             .timeout(Duration::from_secs(90));
         self.client.call(request).await
     }

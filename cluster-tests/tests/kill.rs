@@ -136,7 +136,6 @@ async fn sender(
         let message = SendMessage {
             to: "tally".to_owned(),
             content: Some(name.clone()),
-            delivery: Some("at-least-once".to_owned()),
             ..SendMessage::default()
         };
         let request = Request::new("POST".parse().unwrap(), paths::MESSAGES)

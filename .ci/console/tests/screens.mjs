@@ -131,7 +131,7 @@ export default async function (test, { cluster, browser, keys, order }) {
     await cluster.caxton("agent deploy demo:script --name lab/trial --env STAGE=two");
     await shows(page, "#agent", "STAGE=two");
     await until("the processor time of failed reactions is shown", async () => {
-      await cluster.send("lab/trial", "trap").catch(() => {});
+      await cluster.send("lab/trial", "trap", { delivery: "at-most-once" }).catch(() => {});
       return /Processor\s+(?!0 %)[\d.]+ %/.test(await page.locator("#load").innerText());
     });
     await shows(page, "#agent", "Last error");

@@ -244,7 +244,7 @@ pub struct SendArgs {
     /// Maximum time to wait for the reply
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = parse_duration)]
     pub timeout: Duration,
-    /// Delivery guarantee; at-least-once survives a crash
+    /// Delivery guarantee; an at-most-once message can be lost in a crash [default: at-least-once, except for a query]
     #[arg(long, value_name = "MODE", value_parser = ["at-most-once", "at-least-once"])]
     pub delivery: Option<String>,
     /// Store a durable message on the context's node until its partition can be reached; it is lost with that node
@@ -288,7 +288,7 @@ pub struct PublishArgs {
     /// The class of the content; an agent of a lower class does not receive it
     #[arg(long, value_name = "CLASS", value_parser = super::agent::CLASSES)]
     pub classification: Option<String>,
-    /// Delivery guarantee; at-least-once survives a crash
+    /// Delivery guarantee; an at-most-once message can be lost in a crash [default: at-least-once]
     #[arg(long, value_name = "MODE", value_parser = ["at-most-once", "at-least-once"])]
     pub delivery: Option<String>,
     /// Each agent receives the message only once, even if the command is repeated with the same key

@@ -193,10 +193,7 @@ fn message(args: &SendArgs, file: Option<Vec<u8>>, tenant: &str) -> Result<SendM
         content: content.text,
         content_base64: content.base64,
         content_type: Some(content.media_type),
-        delivery: args
-            .delivery
-            .clone()
-            .or_else(|| args.queue.then(|| "at-least-once".to_owned())),
+        delivery: args.delivery.clone(),
         queue: args.queue,
         classification: args.classification.clone(),
         idempotency_key: None,

@@ -109,7 +109,10 @@ fn trace_only_shows_the_path_and_delivers_nothing() -> Result<()> {
         &home,
         &format!(r#"{send} --jq '.path[] | "\(.node) \(.step)"'"#),
     )?;
-    assert_eq!(path, "node-1 forward\nnode-2 authorize\nnode-2 deliver");
+    assert_eq!(
+        path,
+        "node-1 forward\nnode-2 authorize\nnode-2 store\nnode-2 deliver"
+    );
     assert!(succeed(&home, send)?.contains("builtin/owner"));
     let large =
         "head -c 3000000 /dev/zero | caxton message send --to echo --content-file - --trace-only";

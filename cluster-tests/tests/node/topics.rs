@@ -183,7 +183,10 @@ async fn parts_are_streamed_in_order_and_only_if_their_reaction_succeeds() -> Re
         assert_eq!(succeed(&home, &send(&format!("{flags} --stream")))?, "abc");
         assert_eq!(succeed(&home, &send(&format!("{flags} --wait")))?, "c");
     }
-    let failed = run(&home, &send("--stream --content $'part secret\\nfail no'"))?;
+    let failed = run(
+        &home,
+        &send("--delivery at-most-once --stream --content $'part secret\\nfail no'"),
+    )?;
     ensure!(
         failed.code != 0 && !failed.text().contains("secret"),
         "{}",

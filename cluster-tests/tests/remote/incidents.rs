@@ -29,8 +29,15 @@ async fn one_missed_heartbeat_suspends_and_the_next_ends() -> Result<()> {
     program.listen().await?;
     device.signal(Signal::STOP)?;
     until_state(&node, Some("suspended")).await?;
-    node.try_run(&["message", "send", "--to", "laptop", "--wait"])?
-        .expect(1)?;
+    node.try_run(&[
+        "message",
+        "send",
+        "--to",
+        "laptop",
+        "--wait",
+        "--delivery=at-most-once",
+    ])?
+    .expect(1)?;
     node.run("message send --to laptop --content later --delivery at-least-once")?;
     device.signal(Signal::CONT)?;
     assert_eq!(program.take().await?, "later");

@@ -139,13 +139,12 @@ async fn durable_messages_wait_in_their_order_across_a_restart_and_others_are_re
     let first = Single::start(&[])?;
     let mut device = first.enrolled("laptop", "")?;
     for number in 0..5 {
-        first.run(&format!(
-            "message send --to laptop --content {number} --delivery at-least-once"
-        ))?;
+        first.run(&format!("message send --to laptop --content {number}"))?;
     }
-    let refused =
-        CommandOutput::from(request(&first, "--to laptop --content now")?.wait_with_output()?)
-            .expect(1)?;
+    let refused = CommandOutput::from(
+        request(&first, "--to laptop --content now --delivery at-most-once")?.wait_with_output()?,
+    )
+    .expect(1)?;
     assert!(
         format!("{}{}", refused.text(), refused.stderr).contains("offline"),
         "{refused:?}"
@@ -178,7 +177,8 @@ async fn durable_messages_wait_in_their_order_across_a_restart_and_others_are_re
 async fn messages_for_an_offline_device_are_counted_and_bounded() -> Result<()> {
     // Each counts 256 KiB, so 128 reach the limit.
     const ROOM: u64 = 128;
-    let send = json!({"type": "send", "message": {"to": "laptop", "content": "x".repeat(252 << 10), "delivery": "at-least-once"}});
+    let send =
+        json!({"type": "send", "message": {"to": "laptop", "content": "x".repeat(252 << 10)}});
     let node = Single::start(&[])?;
     let (mut laptop, robot) = (node.enrolled("laptop", "")?, node.connected("robot").await?);
     let mut sender = robot.program().await?;
@@ -373,7 +373,10 @@ async fn message_that_is_being_handled_outlasts_renewals() -> Result<()> {
     let device = node.connected("laptop").await?;
     let mut program = device.program().await?;
     program.listen().await?;
-    let waiting = request(&node, "--to laptop --content slow --timeout 60s")?;
+    let waiting = request(
+        &node,
+        "--to laptop --content slow --timeout 60s --delivery at-most-once",
+    )?;
     let message = program.receive().await?;
     // Longer than a lost connection is waited for.
     for _ in 0..2 {

@@ -57,14 +57,11 @@ pub(super) fn new_message(
     trace: TraceId,
     now_ms: u64,
 ) -> Answer<NewMessage> {
-    let delivery = delivery(body.delivery.as_deref(), key.is_some())?;
+    let delivery = delivery(&body, key.is_some())?;
     Ok(NewMessage {
         sender: sender.clone(),
         receiver: Principal::Agent(receiver),
-        performative: body
-            .performative
-            .as_deref()
-            .map_or(Ok(Performative::Request), str::parse)?,
+        performative: performative(&body)?,
         conversation: body
             .conversation
             .as_deref()
@@ -93,14 +90,23 @@ pub(super) fn new_message(
     })
 }
 
-/// A key makes `at-least-once` the default, because only durable messages can be recognized when they are repeated.
-fn delivery(word: Option<&str>, has_key: bool) -> Answer<Delivery> {
-    match (word.map(str::parse).transpose()?, has_key) {
-        (Some(Delivery::AtMostOnce), true) => Err(Failure::invalid(
+fn performative(body: &SendMessage) -> Answer<Performative> {
+    let named = body.performative.as_deref();
+    Ok(named.map_or(Ok(Performative::Request), str::parse)?)
+}
+
+/// The delivery mode of a message. A key or `queue` makes a `query` durable too, because only a stored message can be
+/// recognized when it is repeated, or wait for its partition.
+pub(super) fn delivery(body: &SendMessage, has_key: bool) -> Answer<Delivery> {
+    match body.delivery.as_deref().map(str::parse).transpose()? {
+        Some(Delivery::AtMostOnce) if has_key => Err(Failure::invalid(
             "an Idempotency-Key is only valid with at-least-once delivery: remove `delivery`, or the key",
         )),
-        (None, true) => Ok(Delivery::AtLeastOnce),
-        (delivery, _) => Ok(delivery.unwrap_or(Delivery::AtMostOnce)),
+        Some(named) => Ok(named),
+        None if has_key || body.queue || performative(body)?.is_durable_by_default() => {
+            Ok(Delivery::AtLeastOnce)
+        }
+        None => Ok(Delivery::AtMostOnce),
     }
 }
 
@@ -300,8 +306,27 @@ mod tests {
         );
         assert_eq!(
             (message.delivery, message.id),
-            (Some(Delivery::AtMostOnce), None)
+            (Some(Delivery::AtLeastOnce), None)
         );
+    }
+
+    #[test]
+    fn only_a_query_or_a_named_mode_gives_durability_up() {
+        for (performative, named, key, expected) in [
+            ("inform", None, None, Delivery::AtLeastOnce),
+            ("inform", Some("at-most-once"), None, Delivery::AtMostOnce),
+            ("query", None, None, Delivery::AtMostOnce),
+            ("query", None, Some("k"), Delivery::AtLeastOnce),
+            ("query", Some("at-least-once"), None, Delivery::AtLeastOnce),
+        ] {
+            let body = SendMessage {
+                performative: Some(performative.to_owned()),
+                delivery: named.map(str::to_owned),
+                ..minimal()
+            };
+            let found = parsed(body, key).unwrap().delivery;
+            assert_eq!(found, Some(expected), "{performative} {named:?} {key:?}");
+        }
     }
 
     fn refuses(body: SendMessage, expected: &str) {

@@ -9,7 +9,7 @@ use std::{collections::HashSet, sync::Arc};
 
 use axum::{http::Method, response::Response};
 use caxton_actors::{
-    envelope::Envelope,
+    envelope::{Delivery, Envelope},
     gateway::{Channel, Lagged, Listener},
     ports::{Ids as _, with_stored_reply},
     runs::parts::PartPosition,
@@ -31,7 +31,7 @@ use super::{
     convert,
     forward::Resend,
     messages::{send_here, send_message},
-    new_message::{id_of, key_of, receiver},
+    new_message::{delivery, id_of, key_of, receiver},
     permit::RequestedAction,
     problem::{Answer, Failure},
     run_stream::{last_position, named},
@@ -73,7 +73,7 @@ pub(crate) async fn stream_reply(call: &Call) -> Answer<Response> {
     } else {
         PartPosition::default()
     };
-    let is_durable = keyed.is_some() || body.delivery.as_deref() == Some("at-least-once");
+    let is_durable = delivery(&body, keyed.is_some())? == Delivery::AtLeastOnce;
     let id = keyed.unwrap_or_else(|| {
         let id = node.environment.message();
         // The next leader of a partition finds a durable request by its stored reply.

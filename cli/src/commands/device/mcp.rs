@@ -70,7 +70,7 @@ const TOOLS: [(&str, &str, &[Parameter]); 6] = [
             (
                 "durable",
                 "boolean",
-                "Store it until the receiver has handled it",
+                "Store it until the receiver has handled it; absent: true, except for a query",
             ),
         ],
     ),
@@ -178,10 +178,15 @@ impl Server {
             "ask" => json!({ "type": tool, "message": arguments, "timeout_ms": timeout_ms }),
             "send" => {
                 match arguments.remove("durable") {
-                    Some(Value::Bool(true)) => {
-                        drop(arguments.insert("delivery".to_owned(), "at-least-once".into()))
+                    Some(Value::Bool(is_durable)) => {
+                        let mode = if is_durable {
+                            "at-least-once"
+                        } else {
+                            "at-most-once"
+                        };
+                        arguments.insert("delivery".to_owned(), mode.into());
                     }
-                    None | Some(Value::Bool(false) | Value::Null) => {}
+                    None | Some(Value::Null) => {}
                     Some(_) => return Ok(refused("`durable` must be true or false")),
                 }
                 json!({ "type": tool, "message": arguments })

@@ -200,7 +200,7 @@ pub(super) const TOOLS: &[Tool] = &[
             (
                 "idempotency_key",
                 Passed::Text("--idempotency-key"),
-                "Makes the message durable, and a repeated call harmless",
+                "Makes a repeated call harmless",
             ),
             DRY_RUN,
         ],

@@ -123,18 +123,15 @@ async fn node_without_the_key_refuses_restricted_content_and_a_new_key_keeps_it(
     for text in [locked, "caxton doctor"] {
         site.refuses("caxton agent kv get vault pay", text)?;
     }
-    site.refuses(
-        "caxton message send --to vault --delivery at-least-once --content 'add n'",
-        locked,
-    )?;
-    let send = "caxton message send --to vault --content 'say yes' --wait 2>&1 || true";
+    site.refuses("caxton message send --to vault --content 'add n'", locked)?;
+    let send = "caxton message send --to vault --delivery at-most-once --content 'say yes' --wait 2>&1 || true";
     contains(&site.sh(send)?, locked)?;
     contains(
         &site.sh("caxton agent list 2>&1")?,
         "suspended: tills, vault",
     )?;
     let id =
-        site.sh("caxton message send --to default/tills/7 --content 'say yes' --jq .message")?;
+        site.sh("caxton message send --to default/tills/7 --delivery at-most-once --content 'say yes' --jq .message")?;
     until("the reason in the log and the trace", async || {
         let trace = site.sh(&format!("caxton message trace {id} -o json || true"))?;
         ensure!(!trace.contains("dead-lettered"), "{trace}");

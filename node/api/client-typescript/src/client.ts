@@ -230,7 +230,8 @@ export class Client {
       throw new TypeError('idempotencyKey: expected 1 to 128 visible ASCII characters');
     }
     const [fields, defaultType] = encodeContent(content);
-    const body = { to, ...fields, content_type: contentType ?? defaultType, performative, conversation };
+    const delivery = durable ? 'at-least-once' : 'at-most-once';
+    const body = { to, ...fields, content_type: contentType ?? defaultType, performative, conversation, delivery };
     const headers = durable ? { 'idempotency-key': key ?? crypto.randomUUID() } : undefined;
     return [{ ...post(path, body), headers }, this.#attempts({ timeout, signal }, durable)];
   }

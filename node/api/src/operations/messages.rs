@@ -92,11 +92,12 @@ fn messages() -> Vec<Operation> {
             ),
         post("send_message", MESSAGES).for_users()
             .doc(
-                "Sends a message, and waits for the reply if `wait_ms` is given.\n\n\
+                "Sends a message, and waits for the reply if `wait_ms` is given. The message is durable, \
+                 unless it is a `query` or its `delivery` is `at-most-once`.\n\n\
                  An `Idempotency-Key` makes it safe to repeat the request: of the at-least-once \
                  messages with the same caller and key only one is accepted, and each request \
-                 receives its reply, also after a restart of the node. With a key, `delivery` is \
-                 `at-least-once` by default. A dry run shows the path that the message would take; \
+                 receives its reply, also after a restart of the node. With a key, a `query` is \
+                 durable too. A dry run shows the path that the message would take; \
                  it does not verify a signature, which can be used only once.",
             )
             .access(Access::OneOf(&[Send]))

@@ -16,7 +16,8 @@ pub(super) const CHANGED: &str =
 pub(super) const OUT_OF_BOUNDS: &str = "A value is out of bounds";
 pub(super) const NOT_THE_CA: &str = "This node is not the CA";
 pub(super) const NO_CLUSTER: &str = "This node is in no cluster";
-pub(super) const IDEMPOTENCY_KEY: &str = "1 to 128 visible ASCII characters; only for at-least-once delivery, which it makes the default";
+pub(super) const IDEMPOTENCY_KEY: &str =
+    "1 to 128 visible ASCII characters; only for at-least-once delivery";
 pub(super) const LAST_EVENT_ID: &str = "Id of the last event that the client received";
 pub(super) const DEPLOYING: &str = "A deployment of this agent is in progress";
 

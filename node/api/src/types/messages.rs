@@ -26,7 +26,7 @@ pub struct SendMessage {
     /// Media type of the content; absent: `text/plain`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub content_type: Option<String>,
-    /// `at-most-once` or `at-least-once`; absent: `at-most-once`, with an `Idempotency-Key` `at-least-once`.
+    /// `at-most-once` or `at-least-once`; absent: `at-least-once`, but `at-most-once` for a `query` without an idempotency key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub delivery: Option<String>,
     /// Id of the conversation; absent: a new conversation.

@@ -50,7 +50,7 @@ pub struct Publish {
     /// The class of the content. Subscribers of a lower class are refused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub classification: Option<String>,
-    /// `at-most-once` or `at-least-once`; absent: `at-most-once`, with an `Idempotency-Key` `at-least-once`.
+    /// `at-most-once` or `at-least-once`; absent: `at-least-once`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub delivery: Option<String>,
 }

@@ -10,7 +10,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use caxton_actors::{envelope::Envelope, new_message::NewMessage};
+use caxton_actors::{
+    envelope::{Delivery, Envelope},
+    new_message::NewMessage,
+};
 use caxton_capabilities::{Name, Performative};
 use caxton_remote::protocol::{CALL_TIMEOUT_MS, Event, OPEN_REQUESTS_MAX, Outgoing, Request};
 use tokio::{sync::Semaphore, time::timeout};
@@ -303,7 +306,11 @@ impl Devices {
                 "a message with a `key` is durable: omit `delivery`",
             ));
         }
+        let is_durable = message.is_durable();
         let (mut message, cause) = self.outside(presence, message, Performative::Inform)?;
+        if is_durable && cause.is_none() {
+            message.delivery = Some(Delivery::AtLeastOnce);
+        }
         // Its reply can be faster than the program's `listen`.
         locked(&presence.state).expect_listener();
         message.id = key

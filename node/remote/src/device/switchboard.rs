@@ -16,8 +16,8 @@ use bytes::Bytes;
 use caxton_capabilities::{MessageId, hex::hex};
 
 use crate::protocol::{
-    Attempt, CALL_TIMEOUT_MS, CAPACITY_MAX, Event, Incoming, OPEN_REQUESTS_MAX, Request, line,
-    random,
+    Attempt, CALL_TIMEOUT_MS, CAPACITY_MAX, Event, Incoming, OPEN_REQUESTS_MAX, Outgoing, Request,
+    line, random,
 };
 
 pub(super) type ProgramId = u64;
@@ -144,8 +144,10 @@ impl Switchboard {
 
     pub(super) fn request(&mut self, program: ProgramId, mut request: Request, now: Duration) {
         let mut is_repeatable = matches!(request, Request::Find { .. });
+        // Only the node knows the delivery mode of a `cause`, and a key would override it.
+        let inherits = |message: &Outgoing| message.delivery.is_none() && message.cause.is_some();
         if let Request::Send { message, key, .. } = &mut request
-            && (key.is_some() || message.delivery.as_deref() == Some("at-least-once"))
+            && (key.is_some() || (message.is_durable() && !inherits(message)))
         {
             key.get_or_insert_with(|| hex(&random::<16>()));
             is_repeatable = true;

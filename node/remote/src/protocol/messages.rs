@@ -56,7 +56,7 @@ impl Content {
     }
 }
 
-/// A message that an agent sends. A misspelt field is an error: without `delivery` a message could be lost.
+/// A message that an agent sends. A misspelt field is an error: without `reply_by` a message could be handled days later.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Outgoing {
@@ -84,6 +84,17 @@ pub struct Outgoing {
     pub reply_by: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cause: Option<MessageId>,
+}
+
+impl Outgoing {
+    /// Whether a `send` of this message is durable, unless it takes the delivery mode of its `cause`.
+    #[must_use]
+    pub fn is_durable(&self) -> bool {
+        match &self.delivery {
+            Some(named) => named == "at-least-once",
+            None => (self.performative).is_none_or(Performative::is_durable_by_default),
+        }
+    }
 }
 
 /// A message that an agent receives.

@@ -240,6 +240,7 @@ class AsyncClient:
             "content_type": options.get("content_type", content_type),
             "performative": options.get("performative"),
             "conversation": options.get("conversation"),
+            "delivery": "at-least-once" if is_durable else "at-most-once",
         }
         headers = {"idempotency-key": key or str(uuid.uuid4())} if is_durable else {}
         return Request("POST", path, body, headers), self._attempts(options.get("timeout"), is_repeatable=is_durable)

@@ -86,12 +86,12 @@ fn durable_send_is_repeated_with_its_key_and_others_are_interrupted() {
     request(
         &mut board,
         1,
-        json!({"type": "send", "ref": 7, "message": {"to": "echo", "delivery": "at-least-once"}}),
+        json!({"type": "send", "ref": 7, "message": {"to": "echo"}}),
     );
     request(
         &mut board,
         2,
-        json!({"type": "send", "ref": 7, "message": {"to": "echo"}}),
+        json!({"type": "send", "ref": 7, "message": {"to": "echo", "delivery": "at-most-once"}}),
     );
     let first = sent(&mut board).remove(0);
     assert!(first.1["key"].is_string());
