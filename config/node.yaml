@@ -12,7 +12,8 @@
 
 node:
   # `development`: for one person on one machine. Listens only on loopback, and creates a CA and keys on this disk.
-  # `production`: a member of a cluster, or a single node with a certificate of your own CA (api.tls).
+  # `production`: a member of a cluster, or a single node with a certificate of your own CA (api.tls). It is
+  # encrypted and isolated by default; the settings below name the defaults that differ in production.
   #mode: development
 
   # 3 to 64 lower-case letters, digits and hyphens, unique in the cluster. Unset in production: a member keeps the
@@ -326,7 +327,7 @@ security:
   #require_signed_deployment: true
 
   # Whether this node, and each node that joins through it, must have encryption at rest and `isolation: process`. Give
-  # all nodes the same value.
+  # all nodes the same value. In production the default is `true`.
   #require_protection: false
 
   # How long the node works without contact to a majority of the control nodes, 5s to 30d. A revocation can be withheld
@@ -342,7 +343,7 @@ security:
 #shutdown_grace: 10s
 
 # Where programs run: `none` in the node's process, or `process` in a confined worker process for each tenant, which an
-# escape from WebAssembly cannot leave (docs/operating/protection.md).
+# escape from WebAssembly cannot leave (docs/operating/protection.md). In production the default is `process`.
 #isolation: none
 
 log:
@@ -382,7 +383,8 @@ agents:
   #max: auto
 
   # Whether the first agent of an unknown tenant creates it. With `false`, agents, secrets, models, tools and enrolment
-  # tokens need `caxton tenant create` first, except in `default`. Give all nodes the same value.
+  # tokens need `caxton tenant create` first, except in `default`. Give all nodes the same value. In production the
+  # default is `false`.
   #create_tenants: true
 
   # The largest `memory_bytes` that a deployment may ask for, 64MiB to 4GiB. Give all nodes the same value: a node with
@@ -552,7 +554,7 @@ backup:
   # File with the passphrase that encrypts them, readable only by its owner. Keep a copy elsewhere.
   #passphrase_file:
 
-  # Whether they contain the CA, whose keys stay encrypted or in their provider.
+  # Whether they contain the CA, whose keys stay encrypted or in their provider. In production the default is `true`.
   #with_ca: false
 
   # S3, or another service with its API. `caxton restore s3://…` uses these settings too.
@@ -586,7 +588,9 @@ mirror:
 
 encryption:
   # File with the key-encryption key, outside the data folder: 64 hexadecimal digits, as `openssl rand -hex 32` prints
-  # them. With it the node encrypts its data folder, existing data too, and does not start without it any more.
+  # them. With it the node encrypts its data folder, existing data too, and does not start without it any more. In
+  # production the default is `data.key` beside this file, which `caxton cluster init` and a new node create; `none`
+  # leaves the folder unencrypted.
   #key_file:
 
   # The key that `key_file` replaces. It is needed until the node has logged that the data key was rotated.
@@ -603,7 +607,8 @@ encryption:
 
 secrets:
   # File with the key-encryption key of tenants' secrets, in the same form. All nodes of a cluster need the same key;
-  # one without it does not run the agents that need secrets. A development node creates one.
+  # one without it does not run the agents that need secrets. A development node creates one. In production the default
+  # is `secrets.key` beside this file, which `caxton cluster init` creates: copy it to the other nodes. `none` ignores it.
   #key_file:
 
   # A second key, which only opens secrets: for the time in which the cluster changes its key.
@@ -634,22 +639,6 @@ secrets:
 
     # Instead of the region's public endpoint: an https URL.
     #endpoint:
-
-  pkcs11:
-    # The earlier name of `keys.pkcs11.module`.
-    #module:
-
-    # The earlier name of `keys.pkcs11.token`.
-    #token:
-
-    # The earlier name of `keys.pkcs11.pin_file`.
-    #pin_file:
-
-    # The earlier form of `secrets.key`: only the label.
-    #key:
-
-    # The earlier form of `secrets.previous_key`.
-    #previous_key:
 
 # Providers that keep keys outside the node: see docs/operating/keys.md.
 keys:
@@ -731,7 +720,7 @@ trace:
   #disk_bytes_max: 16MiB
 
   # Content of each message that is kept with its trace, 0B to 16KiB, for operators who may read it. It shares the space
-  # of the steps, in memory and on disk. With 0B no content is kept.
+  # of the steps, in memory and on disk. With 0B no content is kept, which is the default in production.
   #content_bytes: 1KiB
 
   # Disk space for the log lines of agents, 0B to 64GiB, managed in the same way.

@@ -17,6 +17,7 @@ use std::{
 use caxton_node::{
     Ready, RunError, Vault,
     config::{ConfigError, Loaded},
+    default_keys::{self, MissingKeyError},
     encryption,
 };
 use zeroize::Zeroizing;
@@ -140,17 +141,58 @@ fn locked(error: &dyn Error) -> CliError {
     error.fix("check encryption.key_file in the configuration, or CAXTON_ENCRYPTION_KEY_FILE")
 }
 
-/// Makes the folder of a new node an encrypted one, if a key is configured. Unlocks one that is encrypted already.
+/// Makes the folder of a new node an encrypted one, if a key is configured or is the default. Unlocks one that is encrypted already.
 pub(crate) fn encrypt_new_folder(
+    app: &App,
     data: &Path,
     now: SystemTime,
 ) -> Result<Option<Arc<Vault>>, CliError> {
     // The command needs no configuration, and the start of the node reports an invalid one.
-    let Ok(Loaded { config, .. }) = config::load_from_system(&flags_of(data)) else {
+    let Ok(Loaded { config, .. }) = config::load_for_founding(&flags_of(data)) else {
         return Ok(None);
     };
+    let created = default_keys::for_first_member(&config);
+    if let Some(file) = created.map_err(|error| without_key(locked(&error), &error))? {
+        let file = file.display();
+        app.terminal.hint(&format!(
+            "✓ {file} created, the key of the data folder: keep a copy elsewhere"
+        ));
+    }
     encryption::begin_new(&config.encryption, &providers(&config)?, data, now)
         .map_err(|error| locked(&error))
+}
+
+/// Creates the key of a new cluster's secrets. The cluster exists also without it, so a failure is only reported.
+pub(crate) fn create_secrets_key(app: &App, data: &Path) {
+    let Ok(Loaded { config, .. }) = config::load_for_founding(&flags_of(data)) else {
+        return;
+    };
+    match default_keys::for_secrets(&config) {
+        Ok(None) => {}
+        Ok(Some(file)) => app.terminal.hint(&format!(
+            "✓ {} created, the key of secrets: copy it to the other nodes, and keep a copy elsewhere",
+            file.display()
+        )),
+        Err(error) => app.terminal.hint(&format!(
+            "! the key of secrets cannot be written; to create it:\n  {}",
+            key_command(error.file())
+        )),
+    }
+}
+
+/// A command that creates a key file with the tools of any Linux system, and keeps an existing one.
+fn key_command(file: &Path) -> String {
+    let word = |path: &Path| crate::values::shell_word(&path.display().to_string()).to_string();
+    let (folder, file) = (word(&durable::parent(file)), word(file));
+    format!(
+        "mkdir -p {folder} && (umask 077; set -C; od -An -N32 -v -tx1 /dev/urandom | tr -d ' \\n' >{file})"
+    )
+}
+
+fn without_key(mut error: CliError, missing: &MissingKeyError) -> CliError {
+    // The systemd unit does not restart the node after this exit code.
+    error.exit = Exit::Usage;
+    error.command(key_command(missing.file()))
 }
 
 fn flags_of(data: &Path) -> config::Flags {
@@ -363,6 +405,9 @@ fn not_run(error: &RunError, flags: &NodeFlags) -> CliError {
     for cause in std::iter::successors(error.source(), |cause| (*cause).source()) {
         if let Some(chmod @ secret_file::Remedy::Chmod(_)) = cause.downcast_ref() {
             return failed.command(chmod.to_string());
+        }
+        if let Some(missing) = cause.downcast_ref() {
+            return without_key(failed, missing);
         }
         let kind = cause.downcast_ref().map(std::io::Error::kind);
         if kind == Some(std::io::ErrorKind::AddrInUse) && has_no_port {

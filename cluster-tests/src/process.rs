@@ -101,6 +101,19 @@ impl Home {
         self.variables.push((name.to_owned(), value.into()));
     }
 
+    /// Gives production nodes the defaults of development, for tests of other things that read the data folder, fake the clock of
+    /// the node's process, or use the contents of traces.
+    #[must_use]
+    pub fn unprotected(mut self) -> Self {
+        self.set("CAXTON_SECURITY_REQUIRE_PROTECTION", "false");
+        self.set("CAXTON_ISOLATION", "none");
+        self.set("CAXTON_ENCRYPTION_KEY_FILE", "none");
+        self.set("CAXTON_SECRETS_KEY_FILE", "none");
+        self.set("CAXTON_AGENTS_CREATE_TENANTS", "true");
+        self.set("CAXTON_TRACE_CONTENT_BYTES", "1KiB");
+        self
+    }
+
     /// Lets nodes compile the demos' interpreters, which a quick build beside other tests cannot do within the default limits.
     #[must_use]
     pub fn with_slow_compiler(mut self) -> Self {

@@ -222,7 +222,7 @@ impl Cluster {
         clock: Option<&str>,
     ) -> Result<()> {
         let prefix = self.network.exec_prefix(index)?;
-        let mut home = Home::new(binary)?.with_wrapper(prefix);
+        let mut home = Home::new(binary)?.with_wrapper(prefix).unprotected();
         let path = |name: &str| -> Result<String> {
             let path: PathBuf = home.path().join(name);
             Ok(path

@@ -11,9 +11,9 @@ mesh:
   token_file: /run/caxton/join/token
 security:
   ca_passphrase_file: /run/caxton/ca/passphrase
-  require_protection: true
 encryption:
   key_file: /run/caxton/data/key
-isolation: process
+secrets:
+  key_file: /run/caxton/secrets/key
 log:
   format: json

@@ -76,6 +76,7 @@ spec:
             - {name: config, mountPath: /etc/caxton, readOnly: true}
             - {name: ca, mountPath: /run/caxton/ca, readOnly: true}
             - {name: data-key, mountPath: /run/caxton/data, readOnly: true}
+            - {name: secrets-key, mountPath: /run/caxton/secrets, readOnly: true}
             - {name: join, mountPath: /run/caxton/join, readOnly: true}
             - {name: tmp, mountPath: /tmp}
       volumes:
@@ -85,6 +86,8 @@ spec:
           secret: {secretName: caxton-ca, defaultMode: 0440}
         - name: data-key
           secret: {secretName: caxton-data, defaultMode: 0440}
+        - name: secrets-key
+          secret: {secretName: caxton-secrets, defaultMode: 0440}
         # Exists only while nodes join.
         - name: join
           secret: {secretName: caxton-join, defaultMode: 0440, optional: true}

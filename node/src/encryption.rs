@@ -20,6 +20,8 @@ use caxton_runtime::external::refuse_exposure;
 use caxton_store::Store;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
+use crate::default_keys;
+
 /// The longest time between two looks at the age of the key.
 const LOOK_EVERY: Duration = Duration::from_secs(60 * 60);
 /// The pause after a failure, such as a full disk.
@@ -135,8 +137,12 @@ fn forbid_core_dumps() {
 /// the node's user may be able to, and neither is a credential of systemd, which exists only while its service runs.
 #[must_use]
 pub fn unusable_keys(config: &Config) -> Vec<Problem> {
+    // The first start creates that one.
+    let is_due =
+        default_keys::missing_data_key(config).is_some() && !default_keys::has_data(config);
+    let data_key = config.encryption.key_file.clone().filter(|_| !is_due);
     let files = [
-        ("encryption.key_file", &config.encryption.key_file),
+        ("encryption.key_file", &data_key),
         ("secrets.key_file", &config.secrets.key_file),
         (
             "secrets.previous_key_file",

@@ -30,6 +30,7 @@ pub mod security {
     pub use caxton_ca::*;
     pub use caxton_cluster::{ca::discards_changes, founding::*};
 }
+pub mod default_keys;
 mod drafts;
 pub mod encryption;
 mod ephemeral;

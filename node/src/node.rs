@@ -103,6 +103,9 @@ impl Node {
             caxton_keys::Providers::open(&config).map_err(encryption::EncryptionError::from)?;
         // The name of a member is in its files. That of a development node chooses its folder instead.
         let is_production = config.node.mode == Mode::Production;
+        if is_production {
+            crate::parts::prepare_production(&config, &mut notes)?;
+        }
         let early = is_production
             .then(|| encryption::unlock(&config.encryption, &providers, &config.node.data));
         let early = early.transpose()?;

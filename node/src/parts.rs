@@ -64,6 +64,9 @@ pub enum StartNodeError {
         /// The cause.
         source: io::Error,
     },
+    /// The key of a production node's data folder is missing.
+    #[error("encryption at rest is not possible")]
+    MissingKey(#[from] crate::default_keys::MissingKeyError),
     /// The data folder cannot be unlocked.
     #[error(transparent)]
     Encryption(#[from] EncryptionError),
@@ -295,18 +298,42 @@ pub(crate) async fn prepare_clock(
     Ok(())
 }
 
+/// Whether the node is a member of a cluster, or is to join one.
+fn has_cluster(config: &Config, folder: &Path) -> bool {
+    files::is_member(folder) || !config.mesh.join.0.is_empty()
+}
+
+fn has_own_certificate(config: &Config) -> bool {
+    config.api.tls.is_some() || config.node.certificate.is_some()
+}
+
+/// Refuses a production node without a certificate, and then creates the key of a new one. In the other order a failed start
+/// would leave an encrypted folder behind.
+pub(crate) fn prepare_production(
+    config: &Config,
+    notes: &mut Vec<String>,
+) -> Result<(), StartNodeError> {
+    if !has_cluster(config, &config.node.data) && !has_own_certificate(config) {
+        return Err(StartNodeError::NoCluster);
+    }
+    if let Some(file) = crate::default_keys::for_start(config)? {
+        let file = file.display();
+        tracing::warn!(%file, "created the key of the data folder; keep a copy elsewhere");
+        notes.push(format!(
+            "created `{file}`, the key of the data folder: keep a copy elsewhere"
+        ));
+    }
+    Ok(())
+}
+
 /// The socket of the mesh. `None` on a node outside any cluster.
 pub(crate) async fn mesh_socket(
     config: &Config,
     folder: &Path,
     notes: &mut Vec<String>,
 ) -> Result<Option<MeshSocket>, StartNodeError> {
-    let is_member = files::is_member(folder) || !config.mesh.join.0.is_empty();
-    if !is_member && (config.api.tls.is_some() || config.node.certificate.is_some()) {
+    if !has_cluster(config, folder) && has_own_certificate(config) {
         return Ok(None);
-    }
-    if !is_member && config.node.mode == Mode::Production {
-        return Err(StartNodeError::NoCluster);
     }
     Ok(Some(MeshSocket::bind(config, folder, notes).await?))
 }

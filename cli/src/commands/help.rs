@@ -60,15 +60,17 @@ A production cluster. All nodes share one file, /etc/caxton/node.yaml:
   security: { ca_passphrase_file: /etc/caxton/ca-passphrase }
 
 1. On the first machine, create the CA's passphrase and the cluster, and start
-   its node. `cluster init` writes the context of the first operator.
+   its node. `cluster init` writes the context of the first operator, and the
+   keys data.key and secrets.key in /etc/caxton. Keep copies of both elsewhere.
 
      (umask 077; head -c 24 /dev/urandom | base64 >/etc/caxton/ca-passphrase)
      caxton cluster init --trust-domain acme.example --node node-1 \\
          --data /var/lib/caxton --passphrase-file /etc/caxton/ca-passphrase
      caxton node start --config /etc/caxton/node.yaml
 
-2. Create a join token. Copy it and the passphrase to the other machines, and
-   start their nodes: each takes its host name. Three survive the loss of one.
+2. Create a join token. Copy it, the passphrase and secrets.key to the other
+   machines, and start their nodes: each takes its host name, and creates its
+   own data.key. Three survive the loss of one.
 
      (umask 077; caxton token create --join --uses 2 >join.token)
      caxton node start --config /etc/caxton/node.yaml --token-stdin <join.token

@@ -132,7 +132,9 @@ impl Site {
     }
 
     fn build(&mut self, binary: &str, machine: usize, clock: &str) -> Result<()> {
-        let mut home = Home::new(binary)?.with_wrapper(self.network.exec_prefix(machine)?);
+        let mut home = Home::new(binary)?
+            .with_wrapper(self.network.exec_prefix(machine)?)
+            .unprotected();
         let path = |name: &str| home.path().join(name).display().to_string();
         let (disk, library) = (path("disk"), flushes::library(&home)?);
         fs::create_dir(&disk)?;

@@ -45,6 +45,7 @@ impl Drop for Site {
 impl Site {
     pub(super) fn new() -> Result<Self> {
         let mut home = Home::new(binary())?;
+        home.set("CAXTON_SECURITY_REQUIRE_PROTECTION", "false");
         home.set(
             "CAXTON_CONFIG",
             home.path().join("node.yaml").display().to_string(),
@@ -139,8 +140,14 @@ impl Site {
     pub(super) fn configure(&self, settings: &str) -> Result<()> {
         // A move of the keys into files runs Argon2 six times, while other tests share the cores.
         let limits = "api: {request_timeout: 2m, limits: {operator_per_minute: none, emergency_per_minute: none, unknown_per_minute: none}}";
+        // The tests read and copy the files of the CA, unless they are about encryption.
+        let unused = ["encryption", "secrets"]
+            .into_iter()
+            .filter(|section| !settings.contains(&format!("{section}:")));
+        let unused = Vec::from_iter(unused.map(|section| format!("{section}: {{key_file: none}}")))
+            .join("\n");
         let all = format!(
-            "node: {{mode: production}}\n{limits}\nremote: {{listen: '127.0.0.1:0'}}\n{}\n{settings}\n",
+            "node: {{mode: production}}\n{limits}\nremote: {{listen: '127.0.0.1:0'}}\n{}\n{settings}\n{unused}\n",
             self.keys
         );
         Ok(fs::write(self.path("node.yaml"), all)?)

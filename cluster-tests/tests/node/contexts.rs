@@ -102,7 +102,6 @@ fn cluster_init_creates_a_context_that_works_once_the_node_runs() -> Result<()> 
         "--server",
         &server,
     ];
-    home.run(founding)?.expect(0)?;
     let config = home.path().join("node.yaml");
     fs::write(
         &config,
@@ -114,6 +113,7 @@ fn cluster_init_creates_a_context_that_works_once_the_node_runs() -> Result<()> 
         "CAXTON_CONFIG",
         config.to_str().context("a path that is not UTF-8")?,
     );
+    home.run(founding)?.expect(0)?;
     let _node = home.start_node(&[])?;
     let known = home.run(["whoami", "-o", "json"])?.expect(0)?.json()?;
     assert_eq!(known["principal"], "operator:admin");

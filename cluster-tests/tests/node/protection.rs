@@ -4,6 +4,7 @@ use anyhow::Result;
 use caxton_cluster_tests::{
     Home,
     guest::{NOTHING, guest},
+    polls,
 };
 
 use crate::node::{
@@ -42,6 +43,95 @@ fn protected_cluster_refuses_a_node_without_both_protections() -> Result<()> {
         succeed(&home, "caxton cluster members --jq '.items | length'")?,
         "2"
     );
+    Ok(())
+}
+
+/// Writes the file of a production node in its own folder, with its data below that, and selects it.
+fn configure(home: &mut Home, name: &str, more: &str) -> Result<()> {
+    let settings = format!("node: {{mode: production, name: {name}, data: data}}\n{more}");
+    std::fs::create_dir_all(home.path().join(name))?;
+    let file = home.path().join(name).join("node.yaml");
+    std::fs::write(&file, settings)?;
+    home.set("CAXTON_CONFIG", file.display().to_string());
+    Ok(())
+}
+
+const CA: &str = "security: {ca_passphrase_file: ../passphrase";
+const INIT: &str = "umask 077; echo 'a passphrase of the test' >passphrase
+    CAXTON_CONFIG=one/node.yaml caxton cluster init --trust-domain acme.example --node one --data one/data --passphrase-file passphrase";
+
+/// Whether a file in the data folder of a node contains this text.
+fn is_readable(home: &Home, name: &str, text: &str) -> Result<bool> {
+    Ok(run(home, &format!("grep -rq {text} {name}/data"))?.code == 0)
+}
+
+#[test]
+fn founding_and_joining_create_the_keys_of_protected_nodes() -> Result<()> {
+    let mut home = Home::new(binary())?;
+    configure(&mut home, "one", &format!("{CA}}}"))?;
+    succeed(&home, INIT)?;
+    let first = home.start_node(&[])?;
+    let server = format!("export CAXTON_SERVER={}", first.ready["api_url"]);
+    succeed(
+        &home,
+        &format!(
+            "set -e; umask 077; {server}; caxton agent deploy demo:script
+             caxton message send --to script --content 'set ann salary-4200' --wait
+             echo first-value | caxton secret set token --stdin --host api.acme.example
+             caxton doctor | grep 'a worker process for each tenant'
+             caxton token create --join -q >join.token"
+        ),
+    )?;
+    configure(&mut home, "two", "mesh: {token_file: ../join.token}")?;
+    let _second = home.start_node(&["--join", &first.mesh_address()?])?;
+    assert!(!is_readable(&home, "one", "salary-4200")?);
+    for name in ["one", "two"] {
+        assert!(!is_readable(&home, name, "'PRIVATE KEY'")?, "{name}");
+    }
+    assert_eq!(
+        succeed(&home, "stat -c '%n %a' one/*.key two/*.key")?,
+        "one/data.key 600\none/secrets.key 600\ntwo/data.key 600"
+    );
+    Ok(())
+}
+
+#[test]
+fn unencrypted_production_data_opens_after_the_command_of_the_refusal() -> Result<()> {
+    let mut home = Home::new(binary())?;
+    let unprotected = format!("{CA}, require_protection: false}}\nencryption: {{key_file: none}}");
+    configure(&mut home, "one", &unprotected)?;
+    succeed(&home, INIT)?;
+    assert!(is_readable(&home, "one", "cxk1_")?);
+
+    configure(&mut home, "one", &format!("{CA}}}"))?;
+    let refused = home
+        .run(["node", "start", "--random-ports"])?
+        .expect(2)?
+        .stderr;
+    let command = refused
+        .lines()
+        .find_map(|line| line.get(line.find("mkdir")?..));
+    succeed(&home, command.unwrap_or_else(|| panic!("{refused}")))?;
+    let node = home.start_node(&[])?;
+    for () in polls() {
+        if !is_readable(&home, "one", "cxk1_")? {
+            break;
+        }
+    }
+    assert!(!is_readable(&home, "one", "cxk1_")?);
+    node.stop()?;
+
+    // A new key would not open the folder.
+    succeed(&home, "rm one/data.key")?;
+    let refused = home
+        .run(["node", "start", "--random-ports"])?
+        .expect(1)?
+        .stderr;
+    assert!(
+        refused.contains("data.key") && !refused.contains("urandom"),
+        "{refused}"
+    );
+    assert!(!home.path().join("one/data.key").exists());
     Ok(())
 }
 

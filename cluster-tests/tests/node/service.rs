@@ -116,7 +116,9 @@ fn production_nodes_share_the_configuration_that_the_help_shows() -> Result<()> 
     };
     let on_first = |line: &str| first.run(line.split_whitespace().skip(1))?.expect(0);
     succeed(first, line("(umask"))?;
-    on_first(line("caxton cluster init"))?;
+    // In place of /etc/caxton/node.yaml.
+    let init = line("caxton cluster init");
+    succeed(first, &format!("CAXTON_CONFIG={config} {init}"))?;
     let mut nodes = vec![first.start_node_with(&["--config", &config])?];
     let token = on_first("caxton token create --join --uses 2")?.text();
     for home in &homes[1..] {

@@ -23,6 +23,7 @@ use super::{
     limits,
     lists::{Labels, Seeds},
     network::{AddressFilter, Networks},
+    production::{self, DefaultKeys},
     remote::RemoteListen,
     resolve::{Origin, Resolver, Summary},
     sections::{
@@ -86,6 +87,8 @@ pub struct Config {
     pub mirror: Mirror,
     /// Encryption of the data folder.
     pub encryption: Encryption,
+    /// The key files that no setting names.
+    pub default_keys: DefaultKeys,
     /// The keys and files of tenants' secrets.
     pub secrets: SecretSettings,
     /// AWS Secrets Manager, if secrets can be read from it.
@@ -228,6 +231,10 @@ pub struct Tls {
 /// Reads and checks all settings. `None` when one is invalid; the problems are in the resolver.
 pub(super) fn check(from: &mut Resolver<'_>) -> Option<Config> {
     let node = NodeSettings::read(from);
+    let default_keys = match &node {
+        Some(node) if node.mode == Mode::Production => production::select(from),
+        _ => DefaultKeys::default(),
+    };
     let api = ApiSettings::read(from);
     let tls = TlsSettings::read(from);
     let rates = LimitSettings::read(from);
@@ -250,11 +257,11 @@ pub(super) fn check(from: &mut Resolver<'_>) -> Option<Config> {
     let s3 = AwsSettings::read_optional(from, aws::S3);
     let mirror = Mirror::read(from);
     let encryption = Encryption::read(from);
-    let mut secrets = SecretSettings::read(from);
+    let secrets = SecretSettings::read(from);
     let secrets_manager = AwsSettings::read_optional(from, aws::SECRETS_MANAGER);
     let keys = keys::read(
         from,
-        secrets.as_mut(),
+        secrets.as_ref(),
         encryption.as_ref(),
         security.as_ref(),
     );
@@ -320,6 +327,7 @@ pub(super) fn check(from: &mut Resolver<'_>) -> Option<Config> {
         cluster: cluster?,
         security: security?,
         encryption: encryption?,
+        default_keys,
         secrets: secrets?,
         secrets_manager: secrets_manager?,
         keys: keys?,

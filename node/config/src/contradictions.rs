@@ -76,9 +76,9 @@ impl super::Config {
 pub(super) fn check_protection(from: &mut Resolver<'_>, config: &super::Config) {
     if config.security.require_protection && !config.is_protected() {
         from.contradiction(
-            &["security.require_protection"],
-            "`security.require_protection` is set, and this node lacks encryption at rest or process isolation",
-            "set `encryption.key_file` or `encryption.key`, and `isolation: process`",
+            &["security.require_protection", "isolation", "encryption.key_file"],
+            "`security.require_protection` is true, and this node lacks encryption at rest or process isolation",
+            "set `encryption.key_file` or `encryption.key`, and `isolation: process`; to run without one of them, set `security.require_protection: false`",
         );
     }
 }

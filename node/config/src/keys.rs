@@ -9,8 +9,7 @@ use super::{
     console::https_url,
     resolve::Resolver,
     sections::{
-        Encryption, FormerToken, GoogleKmsSettings, KeyProvider, Pkcs11Settings, SecretSettings,
-        Security,
+        Encryption, GoogleKmsSettings, KeyProvider, Pkcs11Settings, SecretSettings, Security,
     },
     units::{InvalidValue, shown},
     values::{Given, Words, parsed, word},
@@ -186,27 +185,24 @@ pub(super) fn key_ring(given: Given<'_>) -> Result<String, InvalidValue> {
     )
 }
 
-/// Reads the providers, with `secrets.pkcs11` in its present form, and checks the settings that name them.
+/// Reads the providers, and checks the settings that name them.
 pub(super) fn read(
     from: &mut Resolver<'_>,
-    secrets: Option<&mut SecretSettings>,
+    secrets: Option<&SecretSettings>,
     encryption: Option<&Encryption>,
     security: Option<&Security>,
 ) -> Option<KeyProviders> {
-    let (pkcs11, former) = (Pkcs11Settings::read(from), FormerToken::read(from));
+    let pkcs11 = Pkcs11Settings::read(from);
     let (aws_kms, google_kms) = (
         AwsSettings::read(from, aws::KMS),
         GoogleKmsSettings::read(from),
     );
-    let mut providers = KeyProviders {
+    let providers = KeyProviders {
         pkcs11: pkcs11?,
         aws_kms: aws_kms?,
         google_kms: google_kms?,
     };
     let (secrets, encryption) = (secrets?, encryption?);
-    if !adopt_former(from, former?, &mut providers.pkcs11, secrets) {
-        return None;
-    }
     let pairs = [
         ("secrets.key", &secrets.key, &secrets.key_file),
         ("encryption.key", &encryption.key, &encryption.key_file),
@@ -252,67 +248,4 @@ pub(super) fn read(
         }
     }
     Some(providers)
-}
-
-/// Returns false if the settings contradict each other.
-fn adopt_former(
-    from: &mut Resolver<'_>,
-    former: FormerToken,
-    token: &mut Pkcs11Settings,
-    secrets: &mut SecretSettings,
-) -> bool {
-    let settings = [
-        "secrets.pkcs11.module",
-        "secrets.pkcs11.token",
-        "secrets.pkcs11.pin_file",
-        "secrets.pkcs11.key",
-    ];
-    let has_key = !former.key.is_empty() || !former.previous_key.is_empty();
-    let parts = [
-        former.module.is_some(),
-        !former.token.is_empty(),
-        former.pin_file.is_some(),
-        has_key,
-    ];
-    let has_two_keys = secrets.key_file.is_some() && !former.key.is_empty();
-    if has_two_keys {
-        from.contradiction(
-            &["secrets.key_file", "secrets.pkcs11.key"],
-            "`secrets.key_file` and `secrets.pkcs11.key` are both set",
-            "a node seals with one key: move the other to `secrets.previous_key_file` or `secrets.pkcs11.previous_key`",
-        );
-    }
-    if !parts.contains(&true) {
-        return true;
-    }
-    if parts.contains(&false) {
-        let what = "the settings of `secrets.pkcs11` are incomplete";
-        from.contradiction(
-            &settings,
-            what,
-            "set `module`, `token`, `pin_file` and `key`",
-        );
-        return false;
-    }
-    if token.module.is_some() || secrets.key.is_some() || secrets.previous_key.is_some() {
-        from.contradiction(
-            &settings,
-            "`secrets.pkcs11` is set beside the settings that replace it",
-            "move the token to `keys.pkcs11`, and name its key as `secrets.key: pkcs11:LABEL`",
-        );
-        return false;
-    }
-    let key = |name: String| {
-        (!name.is_empty()).then_some(KeyReference {
-            provider: KeyProvider::Pkcs11,
-            name,
-        })
-    };
-    (secrets.key, secrets.previous_key) = (key(former.key), key(former.previous_key));
-    *token = Pkcs11Settings {
-        module: former.module,
-        token: former.token,
-        pin_file: former.pin_file,
-    };
-    !has_two_keys
 }

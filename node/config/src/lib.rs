@@ -24,6 +24,7 @@
 //! | [`limits`] | default limits of programs |
 //! | [`documented`] | names of settings in the published security architecture |
 //! | [`resolve`] | precedence of the sources, and the origin of each value |
+//! | [`production`] | the defaults of a production node, and where its keys are |
 //! | [`check`] | sections to [`Config`], and checks between settings |
 //! | [`contradictions`] | checks between the settings of one section |
 //! | [`certificates`] | whether the configured certificates are valid now |
@@ -62,12 +63,12 @@ mod load;
 mod mirror;
 mod network;
 mod problem;
+mod production;
 mod raw;
 mod remote;
 mod resolve;
 mod secret;
 mod sections;
-mod service_key;
 mod suggest;
 mod typing_mistakes;
 mod units;
@@ -90,9 +91,13 @@ pub use identities::{Identities, ParseIdentitiesError};
 pub use keys::{KeyProviders, KeyReference, ParseKeyError};
 pub use lists::{Labels, ParseLabelsError, ParseSeedsError, Seeds};
 pub use live::{Changes, Settings};
-pub use load::{ConfigError, Flags, Loaded, load, load_from_system, names_ca_provider, validate};
+pub use load::{
+    ConfigError, Flags, Loaded, load, load_for_founding, load_from_system, names_ca_provider,
+    validate,
+};
 pub use network::{AddressFilter, Network, Networks};
 pub use problem::{Position, Problem};
+pub use production::{DefaultKeys, SERVICE_KEY_FILE};
 pub use remote::RemoteListen;
 pub use resolve::{Origin, Setting, Summary};
 pub use secret::Secret;
@@ -102,7 +107,6 @@ pub use sections::{
     MessageAudit, Messages, Metrics, Mirror, Mode, Oidc, Pkcs11Settings, ProtectionLevel, Remote,
     SecretSettings, Security, Store, Trace, Workers,
 };
-pub use service_key::SERVICE_KEY_FILE;
 pub use users::{Origins, Users};
 
 pub use units::show_bytes;

@@ -13,8 +13,8 @@ use super::{
     limits,
     problem::{Position, Problem},
     raw::File,
-    resolve::{GivenFlag, Resolver, Setting},
-    sections,
+    resolve::{GivenFlag, Resolver, Setting, variable},
+    sections::{self, Mode},
     units::show_bytes,
     yaml::{self, Entry, Node},
 };
@@ -129,6 +129,21 @@ pub fn load(
 /// As [`load`].
 pub fn load_from_system(flags: &Flags) -> Result<Loaded, ConfigError> {
     load(flags, &system_environment)
+}
+
+/// [`load_from_system`] for a cluster that is being founded. The system's file counts as that of a production node, because
+/// the packaged service sets the mode only in its own environment.
+///
+/// # Errors
+/// As [`load`].
+pub fn load_for_founding(flags: &Flags) -> Result<Loaded, ConfigError> {
+    let files = read_files(flags, &system_environment, Path::new(SYSTEM_FILE))?;
+    let is_of_service = files.iter().any(|(path, _)| path == Path::new(SYSTEM_FILE));
+    let mode = variable("node.mode");
+    load(flags, &|name| {
+        let of_service = || (is_of_service && name == mode).then(|| Mode::Production.to_string());
+        system_environment(name).or_else(of_service)
+    })
 }
 
 /// Whether a configuration, which may be invalid, has `security.ca_provider` or a misspelling of its end.

@@ -3,15 +3,19 @@
 //! Flags override the environment, which overrides files, which override the default; among files the
 //! earlier in the list wins. Overridden values are not checked, so a flag can replace an invalid value of a file.
 
-use std::{fmt, path::PathBuf};
+use std::{
+    collections::BTreeMap,
+    fmt,
+    path::{Path, PathBuf},
+};
 
 use caxton_files::text;
 use sha2::{Digest as _, Sha256};
 
 use super::{
     problem::{Mark, Position, Problem},
+    production::{self, CREDENTIALS},
     raw::File,
-    service_key::{self, CREDENTIALS, SERVICE_KEY_FILE},
     typing_mistakes,
     units::{InvalidValue, shown},
     values::Given,
@@ -86,8 +90,8 @@ pub(super) struct Resolver<'a> {
     files: Vec<File>,
     /// Whether a part of a file was skipped, so that a value may be missing for that reason.
     is_partial: bool,
-    /// See [`service_key`].
-    service_key: Option<String>,
+    /// The defaults of the node's mode, which replace those of the sections.
+    defaults: BTreeMap<&'static str, String>,
     pub(super) settings: Vec<Setting>,
     /// Names of the settings that differ from their defaults.
     changed: Vec<String>,
@@ -165,7 +169,7 @@ impl<'a> Resolver<'a> {
             environment,
             files,
             is_partial,
-            service_key: service_key::credential(environment),
+            defaults: BTreeMap::new(),
             settings: Vec::new(),
             changed: Vec::new(),
             problems,
@@ -179,8 +183,13 @@ impl<'a> Resolver<'a> {
         default: &str,
         reader: impl Fn(Given<'_>) -> Result<T, InvalidValue>,
     ) -> Option<T> {
+        let default = self
+            .defaults
+            .get(key)
+            .map_or(default, String::as_str)
+            .to_owned();
         let Found { text, origin, file } = self.find(key).unwrap_or_else(|| Found {
-            text: default.to_owned(),
+            text: default.clone(),
             origin: Origin::Default,
             file: None,
         });
@@ -210,6 +219,16 @@ impl<'a> Resolver<'a> {
                 None
             }
         }
+    }
+
+    /// Replaces the default of a setting that has not been read yet.
+    pub(super) fn set_default(&mut self, key: &'static str, text: String) {
+        self.defaults.insert(key, text);
+    }
+
+    /// The file with the lowest precedence: the system's, unless another one is named.
+    pub(super) fn last_file(&self) -> Option<&Path> {
+        self.files.last().map(|file| file.path.as_path())
     }
 
     /// The summary of all settings read so far.
@@ -276,31 +295,13 @@ impl<'a> Resolver<'a> {
     }
 
     fn find(&self, key: &str) -> Option<Found> {
-        let given = self.find_given(key);
-        let of_service = |text: &str| {
-            Some(Found {
-                text: text.to_owned(),
-                origin: Origin::Environment(CREDENTIALS.to_owned()),
-                file: None,
-            })
-        };
-        let is_unset = |keys: &[&str]| keys.iter().all(|key| self.find_given(key).is_none());
-        let Some(credential) = &self.service_key else {
-            return given;
-        };
-        let is_default = is_unset(&["encryption.key_file", "encryption.key"]);
-        match (key, given) {
-            // The service's user cannot read the file itself.
-            ("encryption.key_file", Some(given)) if given.text == SERVICE_KEY_FILE => {
-                of_service(credential)
-            }
-            ("encryption.key_file", None) if is_default => of_service(credential),
-            ("isolation", None) if is_default => of_service("process"),
-            ("security.require_protection", None) if is_default && is_unset(&["isolation"]) => {
-                of_service("true")
-            }
-            (_, given) => given,
-        }
+        let given = self.find_given(key)?;
+        let credential = production::credential_for(self.environment, key, &given.text);
+        Some(credential.map_or(given, |text| Found {
+            text,
+            origin: Origin::Environment(CREDENTIALS.to_owned()),
+            file: None,
+        }))
     }
 
     fn find_given(&self, key: &str) -> Option<Found> {

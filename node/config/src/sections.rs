@@ -132,7 +132,6 @@ pub(super) fn keys() -> impl Iterator<Item = &'static str> {
         Encryption::KEYS,
         SecretSettings::KEYS,
         &crate::aws::SECRETS_MANAGER,
-        FormerToken::KEYS,
         Pkcs11Settings::KEYS,
         &crate::aws::KMS,
         GoogleKmsSettings::KEYS,

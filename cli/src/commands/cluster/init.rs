@@ -62,7 +62,7 @@ pub(super) fn run(app: &App, args: &InitCluster) -> Result<Exit, CliError> {
         Keys::New(_) | Keys::Saved(..) => "ca_passphrase_file",
     };
     let _handover = node::Handover::of(&args.data);
-    let _unlocked = node::encrypt_new_folder(&args.data, now)?;
+    let _unlocked = node::encrypt_new_folder(app, &args.data, now)?;
     let founder =
         node::security::Founder::new(args.data.as_path(), args.name.as_str(), args.node.as_str());
     let terms = node::security::Terms {
@@ -83,6 +83,10 @@ pub(super) fn run(app: &App, args: &InitCluster) -> Result<Exit, CliError> {
             "✓ {} is the first member of {}",
             founded.spiffe_id, founded.name
         ));
+    }
+    // The secrets in a backup need the key of its cluster.
+    if args.from_backup.is_none() {
+        node::create_secrets_key(app, &args.data);
     }
     log_in(app, args)?;
     if app.terminal.format.is_human() {

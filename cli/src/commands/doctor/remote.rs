@@ -90,7 +90,7 @@ fn protection(is_development: bool, checks: &[Check]) -> Option<Check> {
         .into_iter()
         .filter(|(name, _)| !is_development && checks.iter().all(|check| check.check != *name));
     let lacking: Vec<_> = lacking.map(|(_, words)| words).collect();
-    let advice = "set encryption.key_file, isolation: process and security.require_protection: true on every node";
+    let advice = "remove isolation: none, encryption.key_file: none and security.require_protection: false from the settings of every node";
     (!lacking.is_empty()).then(|| {
         Check::warn(
             "protection",

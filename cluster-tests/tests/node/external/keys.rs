@@ -88,12 +88,12 @@ async fn secrets_move_from_a_key_file_into_a_token() -> Result<()> {
     let site = with_key(home, FIRST).await?;
     let first = site.sh("caxton secret show key --jq .key")?;
     let token =
-        format!("pkcs11: {{module: {softhsm}, token: caxton, pin_file: HOME/pin, key: secrets}}");
+        format!("keys: {{pkcs11: {{module: {softhsm}, token: caxton, pin_file: HOME/pin}}}}");
     let site = site.restart(&format!(
-        "secrets: {{previous_key_file: HOME/first.key, {token}}}"
+        "secrets: {{previous_key_file: HOME/first.key, key: 'pkcs11:secrets'}}\n{token}"
     ))?;
     until_changed(&site, "key", &first).await?;
-    let site = site.restart(&format!("secrets: {{{token}}}"))?;
+    let site = site.restart(&format!("secrets: {{key: 'pkcs11:secrets'}}\n{token}"))?;
     assert_eq!(sent_value(&site).await?, "first-value");
     let rotate = "echo second-value | caxton secret rotate key --stdin";
     site.refuses(

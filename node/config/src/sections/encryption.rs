@@ -6,14 +6,23 @@ use super::{hours, secs};
 use crate::{
     external::label,
     keys::{self, KeyReference},
-    values::{duration, path, word},
+    units::InvalidValue,
+    values::{Given, duration, path, word},
 };
+
+/// A path, or `none` to do without the default file of a production node.
+fn path_or_none(given: Given<'_>) -> Result<Option<PathBuf>, InvalidValue> {
+    if given.text == "none" {
+        return Ok(None);
+    }
+    path(given)
+}
 
 section! {
     /// Encryption of the data folder.
     pub struct Encryption in "encryption." {
-        /// The file with the key-encryption key; without it nothing is encrypted.
-        key_file: Option<PathBuf> = "", path;
+        /// The file with the key-encryption key; without it or `key` nothing is encrypted.
+        key_file: Option<PathBuf> = "", path_or_none;
         /// The file with the key that `key_file` replaces.
         previous_key_file: Option<PathBuf> = "", path;
         /// Instead of `key_file`: a key in a provider.
@@ -29,7 +38,7 @@ section! {
     /// The keys and files of tenants' secrets.
     pub struct SecretSettings in "secrets." {
         /// The file with the key-encryption key.
-        key_file: Option<PathBuf> = "", path;
+        key_file: Option<PathBuf> = "", path_or_none;
         /// The file with a key that only opens.
         previous_key_file: Option<PathBuf> = "", path;
         /// Instead of `key_file`: a key in a provider.
@@ -42,17 +51,6 @@ section! {
         directory: Option<PathBuf> = "", path;
         /// How often secrets in AWS Secrets Manager are checked for a new version.
         aws_refresh: Duration = "1m", duration(secs(1), hours(24));
-    }
-}
-
-section! {
-    /// The earlier names of `keys.pkcs11`, `secrets.key` and `secrets.previous_key`.
-    pub(crate) struct FormerToken in "secrets.pkcs11." {
-        module: Option<PathBuf> = "", path;
-        token: String = "", label;
-        pin_file: Option<PathBuf> = "", path;
-        key: String = "", label;
-        previous_key: String = "", label;
     }
 }
 

@@ -68,9 +68,9 @@ fn unsafe_or_incomplete_settings_are_refused_with_their_cause() {
             "egress: {allow_private: localhost}".to_owned(),
             "write addresses, not names",
         ),
-        ("secrets: {pkcs11: {key: one}}".to_owned(), "incomplete"),
+        ("secrets: {key: 'pkcs11:one'}".to_owned(), "incomplete"),
         (
-            "secrets: {key_file: /a.key, pkcs11: {key: one}}".to_owned(),
+            "secrets: {key_file: /a.key, key: 'pkcs11:one'}".to_owned(),
             "are both set",
         ),
     ] {

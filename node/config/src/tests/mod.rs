@@ -6,6 +6,7 @@ mod external;
 mod hostile;
 mod precedence;
 mod problems;
+mod production;
 mod reference;
 mod remote;
 mod suggestions;

@@ -133,48 +133,48 @@ fn systemd_accepts_the_unit_file() {
 }
 
 #[test]
-fn key_of_the_service_turns_on_what_the_configuration_leaves_open() {
-    check(
-        "LoadCredential",
-        &format!("data.key:{}", crate::SERVICE_KEY_FILE),
+fn service_reads_its_keys_from_credentials_and_stays_protected_with_others() {
+    let names = ["data.key", "secrets.key"];
+    assert_eq!(
+        values("LoadCredential"),
+        names.map(|name| format!("{name}:/etc/caxton/{name}"))
     );
-    let absent = values("SetCredential")[0]
-        .strip_prefix("data.key:")
-        .unwrap();
+    assert_eq!(
+        values("SetCredential"),
+        names.map(|name| format!("{name}:none"))
+    );
     let key = "1".repeat(64);
+    let named = "encryption: {key_file: /etc/caxton/data.key}\nsecrets: {key_file: /etc/caxton/secrets.key}";
     for (credential, settings, expected) in [
-        (absent, "", "- none false"),
-        (&key, "", "data.key process true"),
-        ("", "", "data.key process true"),
-        (&key, "isolation: none", "data.key none false"),
+        ("none", "", "etc/caxton/data.key -"),
+        (&key, "", "run/data.key run/secrets.key"),
+        ("", "", "run/data.key run/secrets.key"),
         (
             &key,
-            "encryption: {key_file: /own.key}",
-            "own.key none false",
+            "encryption: {key_file: own.key}",
+            "etc/caxton/own.key run/secrets.key",
         ),
-        (
-            &key,
-            "encryption: {key_file: /etc/caxton/data.key}",
-            "data.key none false",
-        ),
+        (&key, named, "run/data.key run/secrets.key"),
     ] {
         let machine = Machine::new()
             .write("run/data.key", credential)
-            .write("etc/caxton/node.yaml", settings);
+            .write("run/secrets.key", credential)
+            .write("etc/caxton/node.yaml", settings)
+            .set("CAXTON_NODE_MODE", "production");
         let folder = machine.path("run");
         let machine = machine.set("CREDENTIALS_DIRECTORY", folder.to_str().unwrap());
         let config = machine.load(&Flags::default()).unwrap().config;
-        let file = config.encryption.key_file.unwrap_or_else(|| "-".into());
-        let file = file
-            .strip_prefix(&folder)
-            .or_else(|_| file.strip_prefix("/"))
-            .unwrap_or(&file);
-        let found = format!(
-            "{} {:?} {}",
-            file.display(),
-            config.isolation,
-            config.security.require_protection
+        assert!(
+            config.is_protected() && config.security.require_protection,
+            "{settings}"
         );
-        assert_eq!(found.to_lowercase(), expected, "{settings}");
+        let files = [config.encryption.key_file, config.secrets.key_file].map(|file| {
+            let file = file.unwrap_or_else(|| machine.path("-"));
+            file.strip_prefix(machine.path(""))
+                .unwrap()
+                .display()
+                .to_string()
+        });
+        assert_eq!(files.join(" "), expected, "{settings}");
     }
 }

@@ -1,7 +1,8 @@
 //! The key-encryption key: 256 bits from a file that is not on the data disk.
 
 use std::{
-    fmt, fs,
+    fmt::{self, Write as _},
+    fs, io,
     path::{Path, PathBuf},
 };
 
@@ -85,6 +86,24 @@ impl Kek {
         let bytes = text.ok().and_then(|text| parse(text.trim()));
         let bytes = bytes.ok_or_else(|| KekError::Malformed(path.to_owned()))?;
         Ok(Self::new(&bytes))
+    }
+
+    /// Writes a new random key to a file that does not exist yet, with access only for its owner.
+    ///
+    /// # Errors
+    /// The file exists, or cannot be written. No incomplete key is left.
+    pub fn create(path: &Path) -> Result<(), FileError> {
+        let bytes = Zeroizing::new(super::keyring::random::<32>().map_err(durable::at(path))?);
+        let mut text = Zeroizing::new(String::with_capacity(2 * bytes.len()));
+        for byte in bytes.iter() {
+            let _infallible = write!(text, "{byte:02x}");
+        }
+        durable::make_folder(&durable::parent(path))?;
+        durable::write_new(path, text.as_bytes(), 0o600).inspect_err(|error| {
+            if error.source.kind() != io::ErrorKind::AlreadyExists {
+                let _never_created = fs::remove_file(path);
+            }
+        })
     }
 
     /// A key or an id for one purpose.
