@@ -728,10 +728,10 @@ trace:
 
 # The audit log, which is always kept on this node's disk.
 audit:
-  # When the event of a permitted message sent through the API is written: `before` the message is accepted, or in the
-  # `background` within 100 ms. `summary` writes a count and a hash for each sender, receiver and second instead. After
-  # a crash the log names the time for which events of messages may be missing.
-  #messages: background
+  # When the event of a permitted message, or of the use of a secret or database, is written: `before` it takes effect,
+  # or in the `background` within 100 ms. `summary` writes a count and a hash for each sender, receiver and second
+  # instead. With the last two a crash can lose events, and the log then names the time for which they may be missing.
+  #messages: before
 
   # Days after which the text of an event is erased, 1 to 3650. `auto`: 90 for events of agents, 365 for others.
   #retention_days: auto

@@ -559,6 +559,12 @@ fn spawn_maintenance(app: &App) {
         view,
         stop.clone(),
     ));
+    app.tasks
+        .spawn(caxton_audit_service::runs::record_left_events(
+            Arc::clone(audit),
+            app.tree.gateway.clone(),
+            stop.clone(),
+        ));
     app.tasks.spawn(caxton_cluster::clock_watch::watch(
         PathBuf::from(&app.about.data),
         Arc::clone(&app.environment),

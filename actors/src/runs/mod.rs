@@ -7,9 +7,10 @@
 //! - `suspension`: what wakes a run that has left memory
 //! - `search`: finds and lists runs on this node
 //! - `parts`: the parts of its reply
-//! - `observer`: reports to the audit log
+//! - `observer`, `audit_outbox`: the audit events of runs, and their way from a commit into the log
 
 mod approval;
+mod audit_outbox;
 mod observer;
 pub mod parts;
 mod record;

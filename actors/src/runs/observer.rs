@@ -2,34 +2,52 @@
 
 use std::sync::{Arc, OnceLock, Weak};
 
-use super::{Approval, RunDetails, RunRecord, parts::Streams};
+use futures_util::future::BoxFuture;
+
+use super::{Approval, RunDetails, RunRecord, audit_outbox::InFlight, parts::Streams};
 use crate::{
     gateway::Gateway,
     ports::{Programs, Version},
 };
 
-/// Receives events of runs after their commits. It MUST NOT block. A crash right after a commit loses its event.
+/// The audit log, as runs use it. An event is a line of text that only the observer reads. No method may block.
 pub trait RunObserver: Send + Sync + 'static {
-    /// A call was held, or its approval has expired.
-    fn approval_changed(&self, approval: &Approval);
+    /// The event for the present state of an approval, if that has one.
+    fn approval_event(&self, approval: &Approval) -> Option<String>;
 
-    /// A run has ended.
-    fn run_ended(&self, record: &RunRecord, details: &RunDetails);
+    /// The event for the end of a run, if that has one.
+    fn end_event(&self, record: &RunRecord, details: &RunDetails) -> Option<String>;
+
+    /// Queues an event at once. The future returns whether it is on disk.
+    fn record(&self, line: &str) -> BoxFuture<'static, bool>;
+
+    /// Records those of the events that the log does not have. Returns whether all are on disk.
+    fn record_missing(&self, lines: Vec<String>) -> BoxFuture<'static, bool>;
+
+    /// Queues an event that no ledger has. It waits in memory while the log cannot be written.
+    fn append(&self, line: &str);
 }
 
 #[derive(Default)]
 pub(crate) struct Runs {
-    pub(crate) observer: OnceLock<Box<dyn RunObserver>>,
+    observer: OnceLock<Box<dyn RunObserver>>,
+    pub(super) in_flight: InFlight,
     /// They refer to the gateway.
     pub(crate) programs: OnceLock<Weak<dyn Programs>>,
     pub(crate) streams: Streams,
 }
 
 impl Runs {
-    /// Reports a committed end to the observer, and to the readers of the run's stream.
+    pub(super) fn observer(&self) -> Option<&dyn RunObserver> {
+        self.observer.get().map(|observer| &**observer)
+    }
+
+    /// Reports a committed end to the observer, and to the readers of the run's stream. A crash can lose its event.
     pub(crate) fn report_end(&self, record: &RunRecord, details: &RunDetails) {
-        if let Some(observer) = self.observer.get() {
-            observer.run_ended(record, details);
+        if let Some(observer) = self.observer()
+            && let Some(line) = observer.end_event(record, details)
+        {
+            observer.append(&line);
         }
         self.streams.ended(record.id);
     }

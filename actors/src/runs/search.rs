@@ -211,7 +211,7 @@ fn split_name(name: &str) -> Option<(&str, &str, Address)> {
 }
 
 impl Gateway {
-    fn open_homes(&self) -> impl Iterator<Item = Arc<Home>> {
+    pub(super) fn open_homes(&self) -> impl Iterator<Item = Arc<Home>> {
         let all = self
             .partition_homes()
             .into_iter()
@@ -220,7 +220,7 @@ impl Gateway {
     }
 
     /// The port of an agent or an entity's shard, if these are its rows, and not those of an outbox or of a move.
-    fn unit_of(
+    pub(super) fn unit_of(
         &self,
         home: &Arc<Home>,
         address: &Address,

@@ -342,13 +342,17 @@ impl Gateway {
         change: impl Fn(&mut Approval) -> Result<(), SignalError>,
     ) -> Result<Approval, SignalError> {
         let key = approval_key(run.record.id, run.record.trace, step);
-        self.signal(run, &key, |approval: Option<Approval>, writes| {
+        let changed = self.signal(run, &key, |approval: Option<Approval>, writes| {
             let mut approval = approval.ok_or(SignalError::UnknownApproval)?;
             change(&mut approval)?;
             approval.write(writes);
-            Ok(approval)
-        })
-        .await
+            let has_ended = approval.state != ApprovalState::Pending;
+            let event = has_ended.then(|| self.stage_approval_event(&approval, writes));
+            Ok((approval, event.flatten()))
+        });
+        let (approval, event) = changed.await?;
+        self.audit_committed(event);
+        Ok(approval)
     }
 }
 

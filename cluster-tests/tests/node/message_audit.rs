@@ -8,10 +8,10 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use caxton_cluster_tests::{
     Home,
-    operator::{Operator, message, until},
+    operator::{Operator, durable, message, until},
 };
 
-use crate::node::{binary, jwt::configured, node};
+use crate::node::{binary, jwt::configured, node, shell::succeed};
 
 /// The folder of the audit log.
 fn folder(home: &Home) -> Result<PathBuf> {
@@ -38,7 +38,8 @@ async fn accept_in_background(operator: &Operator, log: &Path) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_killed_node_records_a_gap_in_message_events() -> Result<()> {
-    let home = Home::new(binary())?;
+    let mut home = Home::new(binary())?;
+    home.set("CAXTON_AUDIT_MESSAGES", "background");
     let start = || -> Result<_> {
         let node = home.start_node(&[])?;
         let client = home.client()?;
@@ -69,7 +70,8 @@ async fn only_a_killed_node_records_a_gap_in_message_events() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn administrative_actions_wait_for_their_audit_events() -> Result<()> {
-    let (home, _node, operator) = node()?;
+    let (home, _node, client) = configured("audit:\n  messages: background\n")?;
+    let operator = Operator { client };
     operator.run("echo", "demo:echo").await?;
     let log = folder(&home)?;
     accept_in_background(&operator, &log).await?;
@@ -82,9 +84,8 @@ async fn administrative_actions_wait_for_their_audit_events() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn messages_can_be_configured_to_wait_for_their_audit_events() -> Result<()> {
-    let (home, _node, client) = configured("audit:\n  messages: before\n")?;
-    let operator = Operator { client };
+async fn messages_wait_for_their_audit_events() -> Result<()> {
+    let (home, _node, operator) = node()?;
     operator.run("echo", "demo:echo").await?;
     let log = folder(&home)?;
     for _ in 0..20 {
@@ -92,6 +93,34 @@ async fn messages_can_be_configured_to_wait_for_their_audit_events() -> Result<(
         ensure!(written(&log)?.contains(&sent.trace), "{}", sent.trace);
     }
     ensure!(!log.with_file_name("audit.background").exists());
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_message_has_one_event_although_the_node_is_killed() -> Result<()> {
+    const KILLS: usize = 3;
+    let home = Home::new(binary())?;
+    let mut node = home.start_node(&[])?;
+    succeed(
+        &home,
+        "caxton agent deploy demo:script --name job --journal --entities",
+    )?;
+    let log = folder(&home)?;
+    for round in 0..KILLS {
+        let client = home.client()?;
+        let request = durable(
+            &format!("default/job/{round}"),
+            "request",
+            "start nap 1\nall",
+        );
+        Operator { client }.ask(request).await?;
+        node.kill()?;
+        node = home.start_node(&[])?;
+    }
+    let count = |text: &str| Ok::<_, anyhow::Error>(written(&log)?.matches(text).count());
+    ensure!(node.stop()?.success());
+    assert_eq!(count(r#""action":"send "#)?, KILLS);
+    assert_eq!(count("audit_gap")?, 0);
     Ok(())
 }
 

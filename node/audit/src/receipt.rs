@@ -3,7 +3,7 @@
 //! The log has no index, but its times rarely decrease. So a search bisects the segments by their first lines, and reads on
 //! from there. It can miss an event if the clock was set back.
 
-use std::path::Path;
+use std::{collections::BTreeSet, path::Path};
 
 use caxton_capabilities::{Digest, UnknownWord, vocabulary};
 
@@ -88,6 +88,34 @@ pub fn scan(
         }
     }
     Ok(None)
+}
+
+/// Removes from `lines` the events that the first `size` lines of the log have, searching from the time of the oldest.
+///
+/// # Errors
+/// The log cannot be read.
+pub fn retain_missing(
+    folder: &Path,
+    size: u64,
+    lines: &mut BTreeSet<String>,
+) -> Result<(), ReadLogError> {
+    let times = lines.iter().filter_map(|line| stamp(line.as_bytes()));
+    let Some(oldest_ms) = times.map(|(at_ms, _)| at_ms).min() else {
+        return Ok(());
+    };
+    let from = segment_before(folder, size, oldest_ms.saturating_sub(DISORDER_MS))?;
+    let mut reader = Reader::open(folder, from)?;
+    let end = size.min(reader.position().saturating_add(LINES_MAX));
+    while !lines.is_empty()
+        && let Some(record) = reader.next(end)?
+    {
+        if let Line::Text(line) = &record.line
+            && let Ok(line) = std::str::from_utf8(line)
+        {
+            lines.remove(line);
+        }
+    }
+    Ok(())
 }
 
 /// The first line of the last segment that begins before a time.

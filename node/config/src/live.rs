@@ -164,7 +164,7 @@ mod tests {
             ("CAXTON_API_LIMITS_OPERATOR_PER_MINUTE", "7"),
             ("CAXTON_METRICS_ENABLED", "false"),
             ("CAXTON_API_TRUSTED_PROXIES", "192.0.2.0/24"),
-            ("CAXTON_AUDIT_MESSAGES", "before"),
+            ("CAXTON_AUDIT_MESSAGES", "background"),
             ("CAXTON_LIMITS_CPU", "2s"),
             ("CAXTON_LOG_LEVEL", "debug"),
             ("CAXTON_SHUTDOWN_GRACE", "42s"),

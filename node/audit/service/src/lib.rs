@@ -1,6 +1,6 @@
 //! Runs this node's audit log. One thread gathers events into batches, writes and flushes them, and then acknowledges
-//! them. An action that must be audited waits for the acknowledgement and is refused without it; only permitted messages
-//! may be accepted before (`messages`).
+//! them. An action that must be audited waits for the acknowledgement and is refused without it; only with
+//! `audit.messages: background` or `summary` are permitted messages accepted before (`messages`).
 //!
 //! `runs` records approvals and the ends of runs, and `receipt` defines the statement of a run.
 //! `export` forwards the log to a receiver, and `follower` reads new events. The crate `caxton_audit` defines events, their format on disk and their
@@ -16,7 +16,6 @@ mod messages;
 pub mod observer;
 mod queue;
 pub mod receipt;
-mod run_shares;
 pub mod runs;
 mod summaries;
 mod upkeep;
@@ -125,6 +124,8 @@ pub struct Audit {
     witness: AuditKey,
     gap_s: AtomicU64,
     begun: Instant,
+    /// The same time, in milliseconds since the Unix epoch.
+    started_ms: u64,
     growth: Mutex<Growth>,
     ended: watch::Receiver<()>,
 }
@@ -191,6 +192,7 @@ impl Audit {
             witness: log_files.witness()?,
             gap_s: AtomicU64::new(0),
             begun: Environment::instant(),
+            started_ms: unix_ms(environment.now()),
             growth: Mutex::new(Growth::new(log.size(), owner.retention_days)),
             ended,
         });
@@ -262,15 +264,20 @@ impl Audit {
     /// # Cancel safety
     /// A dropped call may have recorded the event.
     pub async fn record(&self, event: Event) -> Result<(), Unaudited> {
-        let (done, is_done) = oneshot::channel();
         let _awaited = self.pending.wait();
+        self.enqueue(event)?.await.unwrap_or(Err(Unaudited::Closed))
+    }
+
+    /// The first half of [`Self::record`].
+    fn enqueue(&self, event: Event) -> Result<oneshot::Receiver<Result<(), Unaudited>>, Unaudited> {
+        let (done, is_done) = oneshot::channel();
         self.commands
             .try_send(LogCommand::Record(Box::new(event), done))
             .map_err(|error| match error {
                 TrySendError::Full(_) => Unaudited::Busy,
                 TrySendError::Disconnected(_) => Unaudited::Closed,
             })?;
-        is_done.await.unwrap_or(Err(Unaudited::Closed))
+        Ok(is_done)
     }
 
     /// Records the event of an action that happens in any case. If the log does not take it now, it waits in memory.
@@ -324,15 +331,6 @@ impl Audit {
         }
     }
 
-    /// Records an event of a run with the next events of messages. Beyond its tenant's share it is dropped and counted.
-    fn append_of_run(&self, event: Event) {
-        match self.messages.push_of_run(event) {
-            Ok(true) => self.notify(LogCommand::Wake),
-            Ok(false) => {}
-            Err(event) => self.pending.missed(&event),
-        }
-    }
-
     /// The disk space that the log takes in addition after a month at its current rate.
     pub fn month_bytes(&self) -> u64 {
         let deleted = caxton_audit::Base::read(&self.folder).map_or(0, |base| base.first);
@@ -356,13 +354,25 @@ impl Audit {
         event
     }
 
-    /// Records an event without waiting for the disk: for what has already happened or is refused anyway. If the queue
-    /// is full, the event is dropped, counted, logged and later recorded as part of a count.
+    /// Records an event without waiting for the disk: for what has already happened or is refused anyway.
+    ///
+    /// A success waits in memory until the log takes it, and requests wait behind it. Refusals and failures, which strangers
+    /// can cause in any number, are only counted when their part of the queue is full.
     pub fn append(&self, event: Event) {
-        let _counted = self.try_append(event);
+        if event.outcome.result != Ending::Success {
+            let _counted = self.try_append(event);
+            return;
+        }
+        match self.messages.push_unawaited(event) {
+            Ok(true) => self.notify(LogCommand::Wake),
+            Ok(false) => {}
+            Err(event) => {
+                let _counted = self.try_append(*event);
+            }
+        }
     }
 
-    /// The same. Returns whether the event was queued.
+    /// Records an event without waiting for the disk, unless the queue is full: then it is counted. Returns whether it was queued.
     pub fn try_append(&self, event: Event) -> bool {
         if !self.pending.enter(&event) {
             return false;

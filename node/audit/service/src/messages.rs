@@ -1,4 +1,4 @@
-//! Events of permitted messages, which are written after the message is accepted.
+//! Events of permitted messages that are written after the message is accepted, as `audit.messages` can demand.
 //!
 //! Question: a flush before each message costs thirty times the message. Choice: the events wait here for 20 ms and are
 //! then written in one batch. Price: a crash loses those that still wait. So a marker file exists as long as
@@ -8,7 +8,7 @@
 //!
 //! When the log cannot be written or too many events wait, a message waits for its own event, like any other action.
 //!
-//! Events of runs wait in the same queue, within their shares (`run_shares`) and without the marker.
+//! Events of what the node has done or seen without a request wait in the same queue, without the marker.
 
 use std::{
     borrow::Cow,
@@ -21,10 +21,13 @@ use std::{
 use caxton_audit::{BATCH_BYTES_MAX, Context, Event, LINE_BYTES_MAX, Text, Timestamp};
 use caxton_files::{FileError, durable};
 
-use super::{run_shares::RunShares, summaries::Summaries};
+use super::summaries::Summaries;
 
 /// The longest line of an event that may wait.
 pub(super) const EVENT_BYTES_MAX: usize = 1_664;
+/// Events that wait although nobody waits for them: three for each session of a full gateway, about 50 MiB. Their sources are
+/// bounded by what exists, and new requests wait behind them, so only a log that stays unwritable reaches this.
+const UNAWAITED_MAX: usize = 65_536;
 /// What a summary adds to a line: a count and a hash.
 const SUMMARY_BYTES_MAX: usize = 96;
 /// The most that a line has besides its texts and the quotation marks around them.
@@ -91,7 +94,6 @@ pub(super) struct MessageEvents {
 struct Queue {
     events: VecDeque<Event>,
     summaries: Summaries,
-    runs: RunShares,
     /// Whether the marker is on disk and the log is open.
     is_accepting: bool,
 }
@@ -164,16 +166,16 @@ impl MessageEvents {
         Ok(queue.events.len() == 1)
     }
 
-    /// The same for an event of a run, whose line MUST be shorter than [`EVENT_BYTES_MAX`].
+    /// The same for the event of something that has happened already.
     ///
     /// # Errors
-    /// The event itself, if its tenant has used its share.
-    pub(super) fn push_of_run(&self, event: Event) -> Result<bool, Box<Event>> {
+    /// The event itself, if it is too long or too many wait.
+    pub(super) fn push_unawaited(&self, event: Event) -> Result<bool, Box<Event>> {
+        let is_short = fits(&event);
         let mut queue = self.lock();
-        if !queue.runs.has_room(&event) {
+        if !is_short || queue.events.len() >= UNAWAITED_MAX {
             return Err(Box::new(event));
         }
-        queue.runs.add(&event);
         queue.events.push_back(event);
         Ok(queue.events.len() == 1)
     }
@@ -216,16 +218,13 @@ impl MessageEvents {
     pub(super) fn take(&self, count: usize) -> Vec<Event> {
         let mut queue = self.lock();
         let count = count.min(queue.events.len());
-        let taken: Vec<Event> = queue.events.drain(..count).collect();
-        taken.iter().for_each(|event| queue.runs.remove(event));
-        taken
+        queue.events.drain(..count).collect()
     }
 
     /// Returns events that could not be written to their place.
     pub(super) fn put_back(&self, events: Vec<Event>) {
         let mut queue = self.lock();
         for event in events.into_iter().rev() {
-            queue.runs.add(&event);
             queue.events.push_front(event);
         }
     }

@@ -96,7 +96,7 @@ async fn dropped_audit_events_are_counted_and_do_not_block_callers() {
     while pending.enter(&refused()) {}
     assert!(pending.enter(&down()), "refusals have half of the room");
     while pending.enter(&down()) {}
-    audit.append(down());
+    audit.append(refused());
     assert_eq!(audit.record(event(&environment)).await, Ok(()));
     audit.close().await;
     let text = fs::read_to_string(audit.folder().join(format!("segment-{:020}.log", 0))).unwrap();
@@ -118,15 +118,41 @@ async fn audit_events_are_written_in_order_before_the_log_closes() {
     let audit = Audit::start(data.path(), &OWNER, &environment)
         .await
         .unwrap();
-    for member in 0..300 {
+    // More than the queue of requests has room for.
+    for member in 0..5_000 {
         audit.append(audit.event(EventType::MemberDown, "see", &format!("node-{member}")));
     }
     audit.close().await;
     let text = fs::read_to_string(audit.folder().join(format!("segment-{:020}.log", 0))).unwrap();
     let events = text.lines().filter(|line| line.contains("member_down"));
     let named = |(at, line): (usize, &str)| line.contains(&format!("\"node-{at}\""));
-    assert_eq!(events.clone().count(), 300);
+    assert_eq!(events.clone().count(), 5_000);
     assert!(events.enumerate().all(named), "{text}");
+}
+
+#[tokio::test]
+async fn event_that_a_ledger_still_has_is_written_once() {
+    use caxton_actors::runs::RunObserver as _;
+
+    let (data, environment) = (tempfile::tempdir().unwrap(), Arc::new(Environment::new()));
+    let audit = Audit::start(data.path(), &OWNER, &environment)
+        .await
+        .unwrap();
+    let events = runs::RunEvents(Arc::clone(&audit));
+    let line = |kind, run| audit.event(kind, "run.end", run).to_line();
+    let (written, lost) = (
+        line(EventType::RunEnded, "run:1"),
+        line(EventType::RunEnded, "run:2"),
+    );
+    let forged = line(EventType::AuthorizationAllow, "run:3");
+    assert!(events.record(&written).await);
+    for _ in 0..2 {
+        let left = vec![written.clone(), lost.clone(), forged.clone()];
+        assert!(events.record_missing(left).await);
+    }
+    let count = |line: &String| text(&audit).matches(line).count();
+    assert_eq!([&written, &lost, &forged].map(count), [1, 1, 0]);
+    audit.close().await;
 }
 
 /// The text of the log as it is on disk now.

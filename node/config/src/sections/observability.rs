@@ -107,7 +107,7 @@ words! {
 section! {
     /// The section `audit` without `audit.export`, before it is checked.
     pub(crate) struct AuditSettings in "audit." {
-        messages: MessageAudit = "background", word;
+        messages: MessageAudit = "before", word;
         retention_days: Option<u32> = "auto", days;
     }
 }

@@ -19,8 +19,13 @@ impl External {
         let Some(reader) = reader else {
             return Ok(());
         };
-        Box::pin(self.audit.record_message(self.read_event(reader, message)))
-            .await
+        let event = self.read_event(reader, message);
+        let recorded = if self.audits_before {
+            Box::pin(self.audit.record(event)).await
+        } else {
+            Box::pin(self.audit.record_message(event)).await
+        };
+        recorded
             .map_err(|error| format!("the read of a restricted message cannot be audited: {error}"))
     }
 

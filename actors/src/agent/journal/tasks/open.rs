@@ -125,16 +125,14 @@ impl OpenTask {
             decisions: Vec::new(),
             is_closed: false,
         };
-        approval.write(&mut run.state().due);
+        let event = {
+            let due = &mut run.state().due;
+            approval.write(due);
+            run.gateway.stage_approval_event(&approval, due)
+        };
         run.commit().await?;
-        self.report(&approval);
+        run.gateway.audit_committed(event);
         Ok(())
-    }
-
-    fn report(&self, approval: &Approval) {
-        if let Some(observer) = self.run.gateway.runs().observer.get() {
-            observer.approval_changed(approval);
-        }
     }
 
     /// Whether an earlier attempt may have held this step.
@@ -180,14 +178,8 @@ impl OpenTask {
 
     /// Ends its approval, unless a decision comes first.
     async fn expire(&self) -> Result<(), Halted> {
-        if let Some(approval) = self.run.or_halt(
-            self.run
-                .end_approval(self.step, ApprovalState::Expired)
-                .await,
-        )? {
-            self.report(&approval);
-        }
-        Ok(())
+        let ended = self.run.end_approval(self.step, ApprovalState::Expired);
+        self.run.or_halt(ended.await).map(drop)
     }
 
     /// Notes that its approved call leaves now.
