@@ -736,6 +736,10 @@ audit:
   # Days after which the text of an event is erased, 1 to 3650. `auto`: 90 for events of agents, 365 for others.
   #retention_days: auto
 
+  # The log's share of the disk, at least 64KiB. `auto`: half of the disk. The check `audit-log` warns a month before it is
+  # used, or at three quarters; then the node refuses messages. No event is erased before its time.
+  #bytes_max: auto
+
   # Export of the audit log, from its first entry and without gaps; an entry may be sent twice.
   # docs/operating/audit.md says what the receiver must do.
   export:

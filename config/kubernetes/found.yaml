@@ -7,7 +7,7 @@ metadata:
 spec:
   accessModes: [ReadWriteOnce]
   resources:
-    requests: {storage: 10Gi}
+    requests: {storage: 100Gi}
 ---
 apiVersion: batch/v1
 kind: Job

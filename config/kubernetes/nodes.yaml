@@ -100,7 +100,8 @@ spec:
       spec:
         accessModes: [ReadWriteOnce]
         resources:
-          requests: {storage: 10Gi}
+          # For 30 messages a second in the cluster, whose audit events are kept for a year: docs/operating/sizing.md.
+          requests: {storage: 100Gi}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

@@ -153,3 +153,31 @@ async fn summaries_count_every_message_also_at_a_stop() -> Result<()> {
     assert!(sent().count() < 102);
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn audit_log_at_its_share_refuses_messages_until_it_has_more_room() -> Result<()> {
+    let (home, _node, client) = configured("audit:\n  bytes_max: 64KiB\n")?;
+    let operator = Operator { client };
+    operator.run("echo", "demo:echo").await?;
+    let log = folder(&home)?;
+    let send = async || operator.send(&message("echo", "request", "x"), None).await;
+    let first = send().await?;
+    while written(&log)?.len() < 64 << 10 && send().await.is_ok() {}
+    let refused = until("the refusal", async || Ok(send().await.err())).await?;
+    ensure!(
+        format!("{refused:?}").contains("audit.bytes_max"),
+        "{refused:?}"
+    );
+    let doctor = home.run(["doctor", "-o", "json"])?.text();
+    for text in ["messages are refused", "at the current rate"] {
+        ensure!(doctor.contains(text), "{doctor}");
+    }
+    ensure!(written(&log)?.contains(&first.trace));
+
+    succeed(
+        &home,
+        "sed -i s/64KiB/1GiB/ node.yaml && caxton config reload",
+    )?;
+    until("room for messages", async || Ok(send().await.ok())).await?;
+    Ok(())
+}

@@ -3,6 +3,7 @@
 //!
 //! ```text
 //! connections .. ports, clocks, MTU and seeds, for authenticated callers only
+//! disk ......... free space, for how long it lasts, and the audit log's share of it
 //! secrets ...... whether this node can use the secrets of tenants
 //! tools ........ descriptions of tools that wait for approval
 //! encryption ... encryption at rest: what is not encrypted yet, and the rotation of its key
@@ -21,6 +22,8 @@ mod mirror;
 pub use backups::BackupFacts;
 pub use mirror::MirrorFacts;
 pub mod connections;
+mod disk;
+pub use disk::DiskUsage;
 mod encryption;
 mod protections;
 pub use protections::{Protection, Protections};
@@ -32,13 +35,8 @@ mod validity;
 
 use std::time::{Duration, SystemTime};
 
-use caxton_environment::disk::{DISK_FULL_BYTES, Space};
-
 pub use facts::{Facts, ca_files};
 pub use validity::{Kind, Validity};
-
-/// Below this free space, or a tenth of a small disk, there is a warning.
-const DISK_LOW_BYTES: u64 = 1 << 30;
 
 /// Elections take less time, also while a node starts.
 const ELECTION_MAX: Duration = Duration::from_secs(15);
@@ -173,7 +171,11 @@ impl ControlGroup {
 /// Runs all checks, always in the same order.
 pub fn judge(facts: &Facts) -> Vec<Check> {
     let mut checks = vec![lifecycle(facts.phase), store(facts.is_store_writable)];
-    checks.extend(facts.disk.map(disk));
+    checks.extend(
+        facts
+            .disk
+            .map(|space| disk::check(space, &facts.disk_usage)),
+    );
     checks.extend(protections::encryption(facts));
     checks.extend(providers::check(&facts.key_providers));
     checks.extend(facts.secrets.map(secrets::check));
@@ -186,7 +188,7 @@ pub fn judge(facts: &Facts) -> Vec<Check> {
     checks.extend(facts.mirror.as_ref().map(mirror::check));
     checks.extend(secrets::check_tools(facts.changed_tools));
     checks.extend(protections::workers(facts));
-    checks.push(audit_log(facts));
+    checks.push(disk::check_audit_log(facts));
     checks.extend(Kind::ALL.iter().filter_map(|kind| {
         let own = facts.validities.iter().filter(|one| one.kind == *kind);
         kind.check(&own.collect::<Vec<_>>(), facts.now)
@@ -228,52 +230,6 @@ fn store(is_writable: bool) -> Check {
             "the store does not accept writes",
             "see the node's log for the cause; if the disk is full, free space: the store then recovers by itself",
         )
-    }
-}
-
-fn disk(space: Space) -> Check {
-    let Space { free, size } = space;
-    let text = format!("{} of {} free for data", bytes(free), bytes(size));
-    let remedy =
-        "free space on that disk, or stop the node and move its data folder to a larger one";
-    if free < DISK_FULL_BYTES {
-        Check::fail("disk", text, remedy)
-    } else if free < DISK_LOW_BYTES.min(size / 10) {
-        Check::warn("disk", text, remedy)
-    } else {
-        Check::pass("disk", text)
-    }
-}
-
-fn audit_log(facts: &Facts) -> Check {
-    let (name, is_writable, queue) = ("audit-log", facts.is_audit_writable, facts.audit_queue);
-    let Fill { used, max } = queue;
-    if !is_writable {
-        let text = "the audit log could not write the last event: actions that must be audited are refused";
-        let remedy = "see the node's log for the cause; if the disk is full, free space: the next event is then written again";
-        return Check::warn(name, text, remedy);
-    }
-    let text = format!("{used} of {max} events are queued");
-    if queue.is_at(50) {
-        Check::warn(
-            name,
-            text,
-            "the disk is too slow for the number of audit events: send fewer requests, or use a faster disk",
-        )
-    } else if let Some(disk) = facts
-        .disk
-        .filter(|disk| facts.audit_month_bytes > disk.free.max(DISK_LOW_BYTES))
-    {
-        let (needed, free) = (bytes(facts.audit_month_bytes), bytes(disk.free));
-        Check::warn(
-            name,
-            format!(
-                "at its current rate the audit log fills the disk within a month: it needs {needed}, and {free} are free"
-            ),
-            "set audit.messages to summary, lower audit.retention_days, or use a larger disk",
-        )
-    } else {
-        Check::pass(name, text)
     }
 }
 

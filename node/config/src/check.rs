@@ -109,6 +109,8 @@ pub struct Config {
     pub audit_messages: MessageAudit,
     /// Days for which the audit log keeps the text of its events. `None`: depends on the type of event.
     pub audit_retention_days: Option<u32>,
+    /// The size of the audit log at which messages are refused. `None`: half of its disk.
+    pub audit_bytes_max: Option<u64>,
     /// Receivers of the audit log.
     pub audit_export: Vec<Export>,
     /// Metrics for monitoring.
@@ -347,6 +349,7 @@ pub(super) fn check(from: &mut Resolver<'_>) -> Option<Config> {
         mirror: mirror?,
         trace: trace?,
         audit_messages: audit.as_ref()?.messages,
+        audit_bytes_max: audit.as_ref()?.bytes_max,
         audit_retention_days: audit?.retention_days,
         audit_export: audit_export?,
         metrics: metrics?,

@@ -8,13 +8,14 @@ use std::{ops::Deref, sync::OnceLock};
 use crate::{Config, Setting};
 
 /// Settings that take effect without a restart. A name that ends with a dot stands for its whole section.
-const LIVE: [&str; 11] = [
+const LIVE: [&str; 12] = [
     "api.body_bytes_max",
     "api.header_timeout",
     "api.keep_alive",
     "api.limits.",
     "api.request_timeout",
     "api.trusted_proxies",
+    "audit.bytes_max",
     "audit.messages",
     "limits.",
     "log.level",
@@ -57,6 +58,7 @@ impl Settings {
         config.api.request_timeout = read.api.request_timeout;
         config.api.trusted_proxies = read.api.trusted_proxies;
         config.api.limits = read.api.limits;
+        config.audit_bytes_max = read.audit_bytes_max;
         config.audit_messages = read.audit_messages;
         config.limits = read.limits;
         config.log.level = read.log.level;
@@ -164,6 +166,7 @@ mod tests {
             ("CAXTON_API_LIMITS_OPERATOR_PER_MINUTE", "7"),
             ("CAXTON_METRICS_ENABLED", "false"),
             ("CAXTON_API_TRUSTED_PROXIES", "192.0.2.0/24"),
+            ("CAXTON_AUDIT_BYTES_MAX", "1GiB"),
             ("CAXTON_AUDIT_MESSAGES", "background"),
             ("CAXTON_LIMITS_CPU", "2s"),
             ("CAXTON_LOG_LEVEL", "debug"),

@@ -99,6 +99,7 @@ mod departures;
 mod deploy;
 mod deploy_changes;
 mod deploy_checks;
+mod disk_meter;
 mod dispatch;
 mod drain;
 mod dry_run;

@@ -38,6 +38,7 @@ use super::{
     access::summary::LastSummary,
     console::ConsoleService,
     credentials::Credentials,
+    disk_meter::DiskMeter,
     error_codes,
     extract::{Caller, Method, UnauthenticatedRequest},
     forward::Forwarding,
@@ -90,6 +91,7 @@ pub(super) struct HandlerState {
     /// The export by OTLP, once it has started.
     pub(super) export: OnceLock<Export>,
     space: SpaceCheck,
+    pub(super) disk: DiskMeter,
     begun: Instant,
 }
 
@@ -153,6 +155,7 @@ impl HandlerContext {
             alerts: crate::telemetry::start_alerts(&app),
             export: OnceLock::new(),
             space: SpaceCheck::default(),
+            disk: DiskMeter::default(),
             begun: Instant::now(),
             app,
             streams: Arc::new(Semaphore::new(STREAMS_MAX)),
@@ -163,7 +166,7 @@ impl HandlerContext {
     }
 
     /// Access to the node's parts, if `caller` may do `action` to `resource` now. The decision is in the audit log
-    /// when this returns, except for merely viewing the node, and for messages with `audit.messages: background`.
+    /// when this returns, except for merely viewing the node, and for messages unless `audit.messages` is `before`.
     ///
     /// # Errors
     /// The policies do not permit the action, or the decision cannot be audited.
@@ -185,6 +188,10 @@ impl HandlerContext {
         requested: RequestedAction,
     ) -> Answer<Permitted> {
         let decided = self.decide(caller, &requested);
+        // Operators must still be able to act, so only messages are refused: they are nearly all of the log.
+        if requested.action == PolicyAction::Send && decided.is_ok() && self.disk.is_audit_full() {
+            return Err(request_events::share_is_used());
+        }
         // Lists, metrics and probes of the node are requested all the time, and reveal nothing of a tenant.
         let is_audited = decided.is_err()
             || !matches!(requested.action, PolicyAction::Read | PolicyAction::Metrics)

@@ -9,7 +9,7 @@ use std::{
 
 use caxton_access::jwt::{KeysHeld, Logins};
 use caxton_cluster::checks::{
-    Check, CheckStatus, Facts, Fill, Kind, PartitionCounts, Validity,
+    Check, CheckStatus, DiskUsage, Facts, Fill, Kind, PartitionCounts, Validity,
     facts::{control_group, of_expiry, of_state, other_members, protections},
     judge,
 };
@@ -30,7 +30,12 @@ const REPEAT_EVERY: Duration = Duration::from_secs(3_600);
 const LOGGED_ELSEWHERE: [&str; 4] = ["lifecycle", "revocation-lists", "contact", "policies"];
 
 /// Collects the facts for the checks; `logins` are the issuers of JSON Web Tokens.
-pub(crate) fn observe(app: &App, access: &AccessSummary, logins: Option<&Logins>) -> Facts {
+pub(crate) fn observe(
+    app: &App,
+    access: &AccessSummary,
+    logins: Option<&Logins>,
+    disk_usage: DiskUsage,
+) -> Facts {
     let now = app.environment.now();
     let mut validities = app.identity.validities();
     if let Some(cluster) = &app.cluster {
@@ -78,7 +83,7 @@ pub(crate) fn observe(app: &App, access: &AccessSummary, logins: Option<&Logins>
                 .is_none_or(|all| all.service.trouble().is_none()),
         is_audit_writable: app.audit.is_writable(),
         audit_queue: Fill { used, max },
-        audit_month_bytes: app.audit.month_bytes(),
+        disk_usage,
         disk: space(Path::new(&app.about.data)),
         dead_letters: dead_letters.map(|used| Fill {
             used,
@@ -129,6 +134,9 @@ pub(crate) async fn report(app: Arc<App>, context: Arc<crate::permit::HandlerCon
         context.history.note(&app);
         context.console.expire();
         context.access_summary.replace(AccessSummary::read(&app));
+        context
+            .disk
+            .measure(&app, Duration::from_nanos(context.now_ns()));
         let facts = context.facts();
         let checks = judge(&facts);
         if let Some(cluster) = &app.cluster {
@@ -168,7 +176,13 @@ pub(crate) async fn report(app: Arc<App>, context: Arc<crate::permit::HandlerCon
 
 /// The failed checks with their remedies, for an operator who started the node.
 pub fn failures(app: &App) -> Vec<String> {
-    let checks = judge(&observe(app, &AccessSummary::read(app), None)).into_iter();
+    let checks = judge(&observe(
+        app,
+        &AccessSummary::read(app),
+        None,
+        DiskUsage::default(),
+    ))
+    .into_iter();
     let failed = checks.filter(|check| check.outcome == CheckStatus::Fail);
     failed
         .map(|check| format!("{}; {}", check.text, check.remedy.unwrap_or_default()))
@@ -177,7 +191,12 @@ pub fn failures(app: &App) -> Vec<String> {
 
 /// Logs the result of every check, when an operator requests it by a signal.
 pub fn log_all(app: &App) {
-    for check in judge(&observe(app, &AccessSummary::read(app), None)) {
+    for check in judge(&observe(
+        app,
+        &AccessSummary::read(app),
+        None,
+        DiskUsage::default(),
+    )) {
         let Check {
             name,
             outcome,

@@ -170,6 +170,15 @@ pub(super) fn unknown(
     event.ended(Ending::Denied, why)
 }
 
+/// The refusal of a message while the audit log has no room for its event.
+pub(super) fn share_is_used() -> Failure {
+    let detail = "the audit log of this node has used its share of the disk, and the node accepts no messages";
+    let remedy = "use another node; an operator can raise `audit.bytes_max`, or give this node a larger disk";
+    Failure::new(codes::NOT_DURABLE, detail)
+        .remedy(remedy)
+        .retry_after(RETRY_S)
+}
+
 impl From<Unaudited> for Failure {
     fn from(error: Unaudited) -> Self {
         let (code, detail) = match error {

@@ -4,11 +4,12 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use caxton_access::state::Access;
 use caxton_config::{Config, named_certificates};
+use caxton_environment::disk::Space;
 use caxton_mesh::membership::State;
 use caxton_pki::{CertificateDer, CertificateSummary};
 
 use super::{
-    ControlGroup, Fill, Kind, OtherMembers, Phase, Protection, Protections, Space, Validity,
+    ControlGroup, DiskUsage, Fill, Kind, OtherMembers, Phase, Protection, Protections, Validity,
 };
 use crate::{
     expiry::{Expiry, Subject},
@@ -31,8 +32,7 @@ pub struct Facts {
     pub is_store_writable: bool,
     pub is_audit_writable: bool,
     pub audit_queue: Fill,
-    /// The disk space that the audit log takes in addition after a month at its current rate.
-    pub audit_month_bytes: u64,
+    pub disk_usage: DiskUsage,
     /// None if the system does not report it.
     pub disk: Option<Space>,
     /// None if the store cannot be read.

@@ -1,5 +1,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use caxton_environment::disk::Space;
+
 use super::*;
 
 const DAY: u64 = 86_400;
@@ -30,7 +32,11 @@ pub(crate) fn healthy() -> Facts {
         frozen_since: None,
         is_store_writable: true,
         is_audit_writable: true,
-        audit_month_bytes: 0,
+        disk_usage: DiskUsage {
+            audit_bytes: GIB,
+            audit_bytes_max: 40 * GIB,
+            ..DiskUsage::default()
+        },
         audit_queue: Fill {
             used: 1,
             max: 4_096,
@@ -362,11 +368,52 @@ fn node_with_a_revoked_certificate_is_not_ready() {
 }
 
 #[test]
-fn audit_log_that_fills_the_disk_within_a_month_warns() {
-    assert!(found(|facts| facts.audit_month_bytes = 49 * GIB).is_empty());
-    let found = found(|facts| facts.audit_month_bytes = 51 * GIB);
-    let text = "audit-log: warn: at its current rate the audit log fills the disk within a month: it needs 51.0 GiB, and 50.0 GiB are free";
-    assert_eq!(found, [text]);
+fn audit_log_warns_before_it_has_used_its_share() {
+    for (used, month, expected) in [
+        (1, 38, None),
+        (
+            1,
+            40,
+            Some(
+                "at its current rate the audit log runs out of room within a month: it needs 40.0 GiB, and 39.0 GiB are left for it",
+            ),
+        ),
+        (29, 0, None),
+        (30, 0, Some("the log has 30.0 GiB of its share of 40.0 GiB")),
+        (
+            40,
+            0,
+            Some("the log has 40.0 GiB of its share of 40.0 GiB: messages are refused"),
+        ),
+    ] {
+        let found = found(|facts| {
+            facts.disk_usage.audit_bytes = used * GIB;
+            facts.disk_usage.audit_month_bytes = month * GIB;
+        });
+        let expected = expected.map(|text| format!("audit-log: warn: {text}"));
+        assert_eq!(found, Vec::from_iter(expected));
+    }
+}
+
+#[test]
+fn disk_check_says_for_how_many_days_the_disk_lasts() {
+    for (audit_month, other_daily, lasts, outcome) in [
+        (0, 0, "more than 365 days", CheckStatus::Pass),
+        (30, 0, "50 days", CheckStatus::Pass),
+        (30, 2, "16 days", CheckStatus::Pass),
+        (30, 3, "12 days", CheckStatus::Warn),
+        (0, 51, "less than a day", CheckStatus::Warn),
+    ] {
+        let mut facts = healthy();
+        facts.disk_usage.audit_month_bytes = audit_month * GIB;
+        facts.disk_usage.other_daily_bytes = other_daily * GIB;
+        let mut checks = judge(&facts).into_iter();
+        let check = checks.find(|check| check.name == "disk").unwrap();
+        let text = format!(
+            "50.0 GiB of 100.0 GiB free for data, which lasts for {lasts} at the current rate"
+        );
+        assert_eq!((check.text, check.outcome), (text, outcome));
+    }
 }
 
 #[test]

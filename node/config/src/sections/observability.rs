@@ -109,7 +109,16 @@ section! {
     pub(crate) struct AuditSettings in "audit." {
         messages: MessageAudit = "before", word;
         retention_days: Option<u32> = "auto", days;
+        bytes_max: Option<u64> = "auto", share;
     }
+}
+
+/// `auto` or a size.
+fn share(given: Given<'_>) -> Result<Option<u64>, InvalidValue> {
+    if given.text == "auto" {
+        return Ok(None);
+    }
+    bytes(64 * KIB, 1_048_576 * GIB)(given).map(Some)
 }
 
 /// `auto` or a number of days.

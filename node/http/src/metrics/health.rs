@@ -125,7 +125,7 @@ mod tests {
             frozen_since: None,
             is_store_writable: true,
             is_audit_writable: true,
-            audit_month_bytes: 0,
+            disk_usage: caxton_cluster::checks::DiskUsage::default(),
             idempotency_bytes: None,
             blocked_receivers: 0,
             audit_queue: Fill {

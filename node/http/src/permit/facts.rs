@@ -64,7 +64,8 @@ impl HandlerContext {
     /// The facts that the checks are based on.
     pub(crate) fn facts(&self) -> Facts {
         let access = self.access_summary.get(&self.app);
-        observe(&self.app, &access, self.credentials.logins().as_deref())
+        let logins = self.credentials.logins();
+        observe(&self.app, &access, logins.as_deref(), self.disk.usage())
     }
 
     /// The rate limits as configured now. After a change of the configuration all counters start at zero.
