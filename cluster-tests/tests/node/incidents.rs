@@ -99,10 +99,9 @@ fn later_operator_has_no_credential_or_tenant_of_a_deleted_one() -> Result<()> {
         "{shown}"
     );
     assert_eq!(codes()?, ["200", "200"]);
-    succeed(
-        &home,
-        "set -e; caxton operator delete bob --yes; caxton operator set bob --role viewer",
-    )?;
+    succeed(&home, "caxton operator delete bob --yes")?;
+    let again = run(&home, "caxton operator set bob --role viewer")?.expect(5)?;
+    assert!(again.stderr.contains("is never used again"), "{again:?}");
     assert_eq!(codes()?, ["401", "401"]);
     assert_eq!(
         succeed(&home, "caxton tenant show acme --jq .created_by")?,
@@ -213,6 +212,18 @@ fn dead_letter_has_its_content_only_with_content_read() -> Result<()> {
     assert!(
         of_bob.contains("default/echo") && !of_bob.contains("private"),
         "{of_bob}"
+    );
+    // A designer reads the contents of their own agent, but not those of an earlier one with its name.
+    succeed(
+        &home,
+        r#"set -e; caxton operator set eve --role agent-designer; caxton apikey create eve --operator eve --out eve.key
+         caxton api DELETE "/api/v1/operators/admin/deployer-keys/$(caxton operator show admin --jq '.deployer_keys[0]')"
+         caxton operator key eve --add "$(find "$HOME" -name deployer.key.pub)"; caxton --api-key-file eve.key agent deploy demo:echo"#,
+    )?;
+    let of_eve = succeed(&home, &format!("{show} --api-key-file eve.key"))?;
+    assert!(
+        of_eve.contains("default/echo") && !of_eve.contains("private"),
+        "{of_eve}"
     );
     Ok(())
 }

@@ -5,6 +5,7 @@
 //! - `room`: the limits of their size (pure)
 //! - `lost`: the rows that a restore has lost (pure); `recovery`: sends them to the leader
 //! - `edit`: commits on the leader; `first`: the state before the first rows
+//! - `retire`: lets the leader note an agent's deletion, for the node that runs the agent
 //! - `members`: waits until other members have a change, and until this node has theirs
 //!
 //! It is opened before the mesh starts, so that it sees this node's rows before those of another node replace them.
@@ -29,6 +30,7 @@ mod first;
 mod lost;
 mod members;
 mod recovery;
+mod retire;
 mod room;
 mod rows;
 mod stored;
@@ -126,13 +128,9 @@ impl AccessReplica {
         self.current.subscribe()
     }
 
-    pub(crate) async fn omit_deleted_operators(&self, export: &mut Access) {
+    pub(crate) async fn omit_deleted(&self, export: &mut Access) {
         let held = self.held.lock().await;
-        let names = export.operators.keys();
-        let deleted = names.filter(|name| held.rows.is_deleted(&format!("operators/{name}")));
-        for name in Vec::from_iter(deleted.cloned()) {
-            export.operators.remove(&name);
-        }
+        export.omit(|name| held.rows.is_deleted(name));
     }
 
     /// Notes that this node decides by these changes.

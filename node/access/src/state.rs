@@ -11,6 +11,7 @@
 //! - `revocations`: revoked tokens, agents and versions
 //! - `secrets`: sealed secrets, their bindings and grants
 //! - `external`: models, servers of tools, databases and webhooks
+//! - `former`: what rows gave to deleted holders of names; `mentions`: the names in a policy
 //! - `table`, `rows`: the rows of one kind, and their names
 //! - `index`: the form that decisions are based on
 
@@ -20,9 +21,11 @@ use caxton_capabilities::{Address, AgentClass, Name, TenantId, TokenId};
 use serde::{Deserialize, Serialize};
 
 mod external;
+mod former;
 mod groups;
 mod index;
 mod logins;
+mod mentions;
 mod operators;
 mod policies;
 mod revocations;
@@ -90,6 +93,12 @@ pub struct Access {
     pub classes: Table<Address, AgentClass>,
     #[serde(default)]
     pub tenant_keys: Table<Address, TenantKeyRow>,
+    /// The names of deleted operators, which are never used again.
+    #[serde(default)]
+    deleted_operators: Table<Name, ()>,
+    /// For policies, secrets and webhooks, by the names of their rows: the deleted things that they still name.
+    #[serde(default)]
+    former: Table<String, former::FormerHolders>,
     /// How often all sessions of the console were ended. A session ends when this changes.
     #[serde(default)]
     pub sign_outs: u64,
@@ -116,6 +125,14 @@ pub enum ChangeError {
     NotCreated(TenantId),
     #[error("group `{0}` not found: no operator is in it, and the name of a team is NAME@TENANT")]
     NoGroup(String),
+    #[error(
+        "operator `{0}` was deleted, and the name of an operator is never used again: choose another name"
+    )]
+    DeletedOperator(Name),
+    #[error(
+        "{name} was deleted, and policy `{policy}` still contains its name: change or delete that policy, or choose another name"
+    )]
+    Reserved { name: String, policy: Name },
     #[error("limit of {max} {what} reached")]
     Full { what: &'static str, max: usize },
     #[error(
@@ -157,7 +174,17 @@ impl Access {
                 own.add(key.clone(), row.clone());
             }
         }
-        add(&mut self.operators, &other.operators);
+        self.adopt_former(other);
+        for name in other.deleted_operators.keys() {
+            if !self.operators.contains_key(name) {
+                self.deleted_operators.add(name.clone(), ());
+            }
+        }
+        for (name, row) in other.operators.iter() {
+            if !self.deleted_operators.contains_key(name) {
+                self.operators.add(name.clone(), row.clone());
+            }
+        }
         add(&mut self.tenants, &other.tenants);
         add(&mut self.policies, &other.policies);
         add(&mut self.tokens, &other.tokens);

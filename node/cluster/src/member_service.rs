@@ -158,7 +158,10 @@ impl Calls {
                 let control = self.control.as_ref().ok_or(NOT_SERVED)?;
                 control.serve(from, kind, request).await
             }
-            CallKind::AwaitAccess | CallKind::LastAccess | CallKind::RecoverAccess => {
+            CallKind::AwaitAccess
+            | CallKind::LastAccess
+            | CallKind::RecoverAccess
+            | CallKind::RetireAgent => {
                 let access = self.access.as_ref().ok_or(NOT_SERVED)?;
                 access.serve(from, kind, request).await
             }

@@ -345,6 +345,10 @@ impl Devices {
         }
         token.check_use(self.parts.environment.expiry_ms())?;
         self.refuse_revoked(&agent)?;
+        if existing.is_none() {
+            let reserved = (self.parts.access.in_force().access).refuse_reserved_agent(&agent);
+            reserved.map_err(|error| RefusalKind::NameTaken.because(error.to_string()))?;
+        }
         let is_own = row.as_ref().is_some_and(|row| row.key == key);
         if (existing.is_some() || row.is_some()) && !is_own && token.terms.agent.is_none() {
             return Err(name_taken(&agent));

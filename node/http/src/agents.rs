@@ -205,9 +205,11 @@ pub(crate) async fn remove_agent(call: &Call) -> Answer<Plan<'_>> {
     let (node, address) = (call.node()?, call.address("agent")?);
     let record = agent_record(node, &address).await?;
     let before = current(node, &record).await;
-    let entities = lost_entities(&before);
+    let (entities, id) = (lost_entities(&before), record.id);
     let preview = async move { Ok(Json(DryRun::new(removal(node, &record, &entities).await?))) };
     Ok(Plan::with_preview(preview, async move {
+        // SECURITY: first, so that no crash leaves its grants to a later agent of this name.
+        node.access.retire_agent(&address, id).await?;
         let record = remove(node, address)
             .await
             .map_err(|error| unknown(node, error))?;

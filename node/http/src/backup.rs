@@ -44,10 +44,7 @@ pub(crate) async fn restore(call: &Call) -> Answer<Plan<'_>> {
             // What such a step imports is used only after the last one.
             Restored::Answer(bytes) => answer = bytes,
             Restored::Access(mut export) => {
-                call.node()?
-                    .access
-                    .omit_deleted_operators(&mut export)
-                    .await;
+                call.node()?.access.omit_deleted(&mut export).await;
                 let edit = Edit::new(RESTORED_ACCESS, |access| {
                     access.adopt(&export);
                     Ok(())

@@ -194,14 +194,23 @@ pub(crate) async fn get_dead_letter(call: &Call) -> Answer<Json<DeadLetter>> {
     let (_, letter) = letter(&node, id)?;
     let action = PolicyAction::ContentRead;
     let parties = [&letter.envelope.receiver, &letter.envelope.sender];
-    let mut agents = parties.into_iter().filter_map(|party| party.as_agent());
-    let may_read =
-        |agent: &&Address| context.may_on(caller, action, ResourceId::Agent((*agent).clone()));
-    // The permit records who has read the content.
-    let sees_content = match agents.find(may_read) {
-        Some(agent) => context.agent(caller, action, agent).await.is_ok(),
-        None => false,
-    };
+    let mut sees_content = false;
+    for agent in parties.into_iter().filter_map(|party| party.as_agent()) {
+        let mut resource = context.resource(ResourceId::Agent(agent.clone()));
+        // SECURITY: who deploys an agent under the name of a deleted one owns only the new one's messages.
+        if resource.owner.is_some()
+            && let Some(port) = context.routes().any_of(agent)
+            && !(agent_record(&node, &port.address).await)
+                .is_ok_and(|record| record.created_ms <= letter.at_ms)
+        {
+            resource.owner = None;
+        }
+        if context.may(caller, &RequestedAction { action, resource }) {
+            // The permit records who has read the content.
+            sees_content = context.agent(caller, action, agent).await.is_ok();
+            break;
+        }
+    }
     let content = sees_content.then(|| convert::message(&letter.envelope));
     Ok(Json(DeadLetter {
         content,

@@ -208,7 +208,7 @@ async fn plan_here(call: &Call, wanted: Wanted, body: Deployment) -> Answer<Plan
     };
     let (node, manifest) = join(permit, verify).await;
     let node = node?;
-    let is_new_tenant = crate::access::tenants::admit(node, &address.tenant).await?;
+    let is_new_tenant = crate::access::names::admit_agent(node, &address).await?;
     let (dry_run, grant) = (body.dry_run, body.grant);
     let partition = home_for(node, &address, &wanted, dry_run).await?;
     let (existing, asked) = (

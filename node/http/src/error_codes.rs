@@ -331,7 +331,11 @@ impl From<ChangeAccessError> for Failure {
                 Self::not_found(text).command("caxton tenant list")
             }
             ChangeAccessError::Change(
-                ChangeError::Exists { .. } | ChangeError::Changed { .. } | ChangeError::Deleting(_),
+                ChangeError::Exists { .. }
+                | ChangeError::Changed { .. }
+                | ChangeError::Deleting(_)
+                | ChangeError::DeletedOperator(_)
+                | ChangeError::Reserved { .. },
             )
             | ChangeAccessError::Elsewhere => Self::new(codes::CONFLICT, text),
             ChangeAccessError::LockedOut(lockouts) => Self::new(codes::CONFLICT, text)

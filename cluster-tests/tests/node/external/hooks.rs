@@ -11,7 +11,7 @@ use caxton_testing::needs;
 use super::{Site, contains};
 use crate::node::calls::until_key;
 
-const KEY: &str = "signing-key-1";
+pub(super) const KEY: &str = "signing-key-1";
 
 fn sign(key: &str, text: &str) -> Vec<u8> {
     hmac::sign(
@@ -53,7 +53,7 @@ pub(super) fn deliver(site: &Site, hook: &str, key: &str, id: &str, body: &str) 
     post(site, hook, &standard(key, id, body, 0)?, body)
 }
 
-async fn with_hook(flags: &str) -> Result<Site> {
+pub(super) async fn with_hook(flags: &str) -> Result<Site> {
     let site = Site::start().await?;
     site.sh(&format!(
         "echo whsec_{} | caxton secret set key --stdin",

@@ -12,6 +12,7 @@ mod http;
 mod keys;
 mod libraries;
 mod models;
+mod names;
 mod receipts;
 mod retries;
 mod rights;

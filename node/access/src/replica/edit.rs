@@ -49,6 +49,7 @@ impl Checked {
 impl Draft<'_> {
     /// `None` if nothing was edited.
     pub(crate) fn check(&mut self) -> Result<Option<Checked>, ChangeAccessError> {
+        self.access.settle_names()?;
         let edited = self.access.edited(&self.held.rows.committed).into_iter();
         let rows: Vec<Written> = edited.map(|row| (row, None)).collect();
         let Some(checked) = self.unlimited(&rows)? else {

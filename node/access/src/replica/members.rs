@@ -12,7 +12,7 @@ use caxton_metadata::Propagation;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{AccessReplica, recovery::RECOVER, stored::Stamp};
+use super::{AccessReplica, recovery::RECOVER, retire::RETIRE, stored::Stamp};
 
 /// Is answered once the member decides by this change.
 const AWAIT: Call<Stamp, ()> = Call::new(CallKind::AwaitAccess);
@@ -131,6 +131,13 @@ impl AccessReplica {
             CallKind::RecoverAccess => {
                 let recovered = self.recover(&from.name, &RECOVER.request(request)?).await;
                 Ok(RECOVER.answer(recovered.map_err(|error| error.to_string())?))
+            }
+            CallKind::RetireAgent => {
+                let (agent, id) = RETIRE.request(request)?;
+                let id = id.parse().map_err(|_invalid| "invalid id of an agent")?;
+                let retired = self.retire_here(&agent, id).await;
+                retired.map_err(|error| error.to_string())?;
+                Ok(RETIRE.answer(()))
             }
             _ => Err(NOT_SERVED.to_owned()),
         }

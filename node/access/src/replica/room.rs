@@ -79,6 +79,7 @@ impl<'a> Room<'a> {
         let is_revoked = || json.is_some_and(|json| class.revocation(json).is_some());
         self.bytes_max = self.bytes_max.min(match class {
             Class::Switch => i64::MAX,
+            Class::OfDeletion => BYTES_MAX,
             Class::Revocation => LISTS_BYTES_MAX,
             Class::Revocable(_) if is_revoked() => BYTES_MAX,
             Class::Revocable(_) | Class::OfTenant | Class::Other => GROWTH_BYTES_MAX,

@@ -1,6 +1,8 @@
 //! Changes of the access state: checked, committed, in force on this node, and then confirmed by the members.
 
-use caxton_capabilities::Name;
+use std::sync::Arc;
+
+use caxton_capabilities::{Address, AgentId, Name};
 use caxton_environment::key_files::IdentityError;
 use caxton_metadata::{CommitError, Propagation};
 use caxton_policy::Problems;
@@ -103,11 +105,32 @@ impl AccessService {
         Ok(is_changed)
     }
 
-    /// Removes the operators that this cluster has deleted from another one's export.
+    /// Removes the operators, policies, secrets and other rows that this cluster has deleted from another one's export.
     ///
-    /// SECURITY: a repeated restore would give them their roles again.
-    pub async fn omit_deleted_operators(&self, export: &mut Access) {
-        self.parts.replica.omit_deleted_operators(export).await;
+    /// SECURITY: a repeated restore would bring back a leaked secret, or give a former operator their roles again.
+    pub async fn omit_deleted(&self, export: &mut Access) {
+        self.parts.replica.omit_deleted(export).await;
+    }
+
+    /// Precedes the deletion of an agent, on any node: its grants, webhooks and policies will not apply to a later agent of its name.
+    /// It needs a leader only if the agent has any.
+    ///
+    /// # Errors
+    /// The agent must not be deleted yet.
+    pub async fn retire_agent(
+        &self,
+        agent: &Address,
+        id: AgentId,
+    ) -> Result<(), ChangeAccessError> {
+        let committed = Arc::clone(&self.parts.replica.current().borrow().access);
+        let mut retired = Access::clone(&committed);
+        retired.retire_agent(agent, id);
+        if retired.edited(&committed).is_empty() {
+            return Ok(());
+        }
+        self.parts.replica.retire_agent(agent, id).await?;
+        let _turn = self.turn.lock().await;
+        self.adopt_committed(None).await
     }
 
     /// Commits a change and puts it in force on this node. Returns the epoch that it begins.

@@ -17,7 +17,7 @@ const TOOL_SERVERS_MAX: usize = 32;
 /// Databases of one tenant: each has connections on each node.
 const DATABASES_MAX: usize = 32;
 /// How the name of a webhook's sender begins.
-const SENDER_PREFIX: &str = "hook-";
+pub(super) const SENDER_PREFIX: &str = "hook-";
 
 vocabulary!(
     /// The protocol of a model's server.
@@ -251,6 +251,7 @@ impl Access {
             ))
         };
         let sender = hook_sender(&name.agent).ok_or_else(too_long)?;
+        self.refuse_deleted_operator(&sender)?;
         if self.operators.contains_key(&sender) {
             return Err(ChangeError::Exists {
                 kind: "operator",

@@ -152,6 +152,7 @@ impl Access {
         let members = all.filter(|(_, row)| !row.groups.is_disjoint(changed_groups));
         for name in operators
             .chain(&senders)
+            .chain(self.deleted_operators.edits().map(|(name, _, _)| name))
             .chain(members.map(|(name, _)| name))
         {
             let row = self.operators.get(name);
@@ -164,7 +165,10 @@ impl Access {
                 })
             });
             index.directory.operators.set(name, facts.map(Arc::new));
-            (index.revoked_operators).set(name, row.is_some_and(|row| row.revoked.is_some()));
+            // SECURITY: tokens that were issued on behalf of a deleted operator end with them.
+            let is_revoked = row.is_some_and(|row| row.revoked.is_some())
+                || self.deleted_operators.contains_key(name);
+            index.revoked_operators.set(name, is_revoked);
         }
         if self.operators.edits().next().is_some() {
             index.identities = Arc::new(self.identities());

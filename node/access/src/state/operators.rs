@@ -6,7 +6,9 @@ use caxton_capabilities::{Name, Role, SharedMap, TenantId};
 use caxton_config::identities::{Identities, Identity};
 use serde::{Deserialize, Serialize};
 
-use super::{Access, ChangeError, ChangeRecord, bounded, tenants::NODE, unknown};
+use super::{
+    Access, ChangeError, ChangeRecord, bounded, external::SENDER_PREFIX, tenants::NODE, unknown,
+};
 
 const OPERATORS_MAX: usize = 1_024;
 /// Including expired keys that were not removed yet.
@@ -122,6 +124,13 @@ impl Access {
                 name: name.to_string(),
             });
         }
+        self.refuse_deleted_operator(name)?;
+        // SECURITY: runs and policies may still name the sender of a deleted webhook.
+        if name.as_str().starts_with(SENDER_PREFIX) {
+            return Err(ChangeError::Invalid(format!(
+                "names that begin with `{SENDER_PREFIX}` are those of webhooks: choose another name"
+            )));
+        }
         bounded(self.operators.len(), "operators", OPERATORS_MAX)?;
         let row = OperatorRow {
             roles,
@@ -225,14 +234,21 @@ impl Access {
         Ok(())
     }
 
-    /// Deletes an operator with their API keys. Their tenants stay, without an owner.
+    pub(super) fn refuse_deleted_operator(&self, name: &Name) -> Result<(), ChangeError> {
+        if self.deleted_operators.contains_key(name) {
+            return Err(ChangeError::DeletedOperator(name.clone()));
+        }
+        Ok(())
+    }
+
+    /// Deletes an operator with their API keys. The name is never used again. Their tenants stay, without an owner.
     pub fn delete_operator(&mut self, name: &Name) -> Result<(), ChangeError> {
         (self.operators.remove(name)).ok_or_else(|| unknown("operator", name))?;
         let keys = SharedMap::clone(&self.keys);
         for (key, _) in keys.iter().filter(|(_, row)| row.operator == *name) {
             self.keys.remove(key);
         }
-        // SECURITY: a later operator of the same name does not own them.
+        self.deleted_operators.insert(name.clone(), ());
         for tenant in self.tenants_of(name) {
             if let Some(row) = self.tenants.get_mut(&tenant) {
                 NODE.clone_into(&mut row.made.by);

@@ -32,6 +32,8 @@ pub(crate) enum Class {
     Switch,
     /// This field of the row is a revocation.
     Revocable(&'static str),
+    /// The row records a deletion, which must be possible when nothing else can be added.
+    OfDeletion,
     Other,
 }
 
@@ -40,6 +42,7 @@ impl Class {
         match name.split_once('/').map_or(name, |(kind, _)| kind) {
             "secrets" | "models" | "tools" | "hooks" | "databases" | "classes" => Self::OfTenant,
             "tokens" | "agents" | "deployments" => Self::Revocation,
+            "deleted-operators" | "former" => Self::OfDeletion,
             FROZEN | SIGN_OUTS => Self::Switch,
             "keys" | "operators" => Self::Revocable("revoked"),
             "tenants" => Self::Revocable("blocked"),
@@ -53,19 +56,21 @@ impl Class {
         let record = match self {
             Self::Revocation | Self::Switch => row,
             Self::Revocable(field) => row.get_mut(field)?.take(),
-            Self::OfTenant | Self::Other => return None,
+            Self::OfTenant | Self::OfDeletion | Self::Other => return None,
         };
         record.is_object().then_some(record)
     }
 }
 
 impl Access {
-    fn tables(&mut self) -> [(&'static str, &mut dyn JsonTable); 15] {
+    fn tables(&mut self) -> [(&'static str, &mut dyn JsonTable); 17] {
         // INVARIANT: revocations come first, so that a restore that stops halfway has added nothing that they revoke.
         [
             ("tokens", &mut self.tokens),
             ("agents", &mut self.agents),
             ("deployments", &mut self.deployments),
+            ("deleted-operators", &mut self.deleted_operators),
+            ("former", &mut self.former),
             ("policies", &mut self.policies),
             ("tenants", &mut self.tenants),
             ("tenant-keys", &mut self.tenant_keys),
@@ -121,6 +126,30 @@ impl Access {
         self.index = self.index();
         for (_, table) in self.tables() {
             table.forget_edits();
+        }
+    }
+
+    /// Removes the rows that give access or hold credentials, if `is_deleted` is true for their names. Tenants and classes stay,
+    /// because they limit the agents that a restore brings.
+    pub(crate) fn omit(&mut self, is_deleted: impl Fn(&str) -> bool) {
+        const KINDS: [&str; 8] = [
+            "operators",
+            "policies",
+            "secrets",
+            "models",
+            "tools",
+            "hooks",
+            "databases",
+            "groups",
+        ];
+        for (name, _) in self.edited(&Self::default()) {
+            let row = name.strip_prefix("former/").unwrap_or(&name);
+            let is_omitted = row
+                .split_once('/')
+                .is_some_and(|(kind, _)| KINDS.contains(&kind));
+            if is_omitted && is_deleted(row) {
+                let _always_valid = self.put(&name, None);
+            }
         }
     }
 

@@ -63,7 +63,7 @@ pub struct SecretRow {
     pub version: u64,
     pub classification: Classification,
     pub binding: Binding,
-    /// Names of agents, or [`ALL_AGENTS`].
+    /// Names of agents, or [`ALL_AGENTS`]. Some may be those of deleted agents: [`Access::is_granted`] decides.
     pub agents: BTreeSet<String>,
     /// Random; the key of its placeholders.
     pub salt: String,
@@ -79,10 +79,6 @@ pub struct SecretRow {
 }
 
 impl SecretRow {
-    pub fn is_granted(&self, agent: &Name) -> bool {
-        self.agents.contains(agent.as_str()) || self.agents.contains(ALL_AGENTS)
-    }
-
     /// What its value is sealed with.
     ///
     /// SECURITY: an edited backup cannot move the value to another tenant, host or classification.
@@ -195,6 +191,9 @@ impl Access {
             return Err(ChangeError::Invalid(format!(
                 "secret `{name}` is granted to all agents: revoke `*`, and grant it to the others"
             )));
+        }
+        if let Ok(agent) = agent.parse() {
+            self.forget_former_grantee(name, agent);
         }
         let mut row = SecretRow {
             changed_ms: now_ms,

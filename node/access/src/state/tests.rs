@@ -237,3 +237,92 @@ fn keys_of_sessions_are_bounded_and_end_with_their_operator() {
     let valid = access.keys.iter().filter(|(_, key)| key.revoked.is_none());
     assert!(valid.map(|(name, _)| name).eq([&name("first")]));
 }
+
+/// Makes a change as the leader commits it.
+fn commit(access: &mut Access, change: impl FnOnce(&mut Access)) -> Result<(), ChangeError> {
+    access.forget_edits();
+    let mut next = access.clone();
+    change(&mut next);
+    next.settle_names()?;
+    *access = next;
+    Ok(())
+}
+
+#[test]
+fn deleted_operator_stays_revoked_and_their_name_is_not_used_again() {
+    let (mut access, ann) = (full(), name("ann"));
+    commit(&mut access, |access| access.delete_operator(&ann).unwrap()).unwrap();
+    let mut restored = Access::decode(&access.encode()).unwrap();
+    restored.adopt(&full());
+    for mut access in [access, restored] {
+        assert!(access.snapshot(issuers()).revoked_operators.contains(&ann));
+        let refused = Err(ChangeError::DeletedOperator(ann.clone()));
+        let set = access.set_operator(&ann, BTreeSet::new(), BTreeSet::new(), record());
+        assert_eq!(set.map(drop), refused);
+        let public = Some(String::new());
+        assert_eq!(
+            access.set_deployer(&ann, "id".into(), public, record()),
+            refused
+        );
+    }
+}
+
+#[test]
+fn names_of_keys_tools_and_databases_are_reserved_by_the_policy_that_contains_them() {
+    fn shop() -> Address {
+        "acme/shop".parse().unwrap()
+    }
+    type Change = fn(&mut Access);
+    let add_key: Change = |access| access.add_key(&name("first"), key("bob", 9_000)).unwrap();
+    let add_tool: Change = |access| {
+        let row = ToolRow {
+            server: ToolServer::Command(name("files")),
+            secret: None,
+            headers: RequestHeaders::default(),
+            oauth: None,
+            approved: [].into(),
+            changed: record(),
+        };
+        access.set_tool(&shop(), row).unwrap();
+    };
+    let add_database: Change = |access| {
+        let row = DatabaseRow {
+            settings: caxton_databases::Settings::new("redis://cache.example".parse().unwrap()),
+            secret: None,
+            changed: record(),
+        };
+        access.set_database(&shop(), row).unwrap();
+    };
+    let cases: [(&str, Change, Change); 3] = [
+        (r#"ApiKey::"first""#, add_key, |access| {
+            drop(access.keys.remove(&name("first")))
+        }),
+        (r#"Tool::"acme/shop/refund""#, add_tool, |access| {
+            drop(access.tools.remove(&shop()))
+        }),
+        (r#"Database::"acme/shop""#, add_database, |access| {
+            drop(access.databases.remove(&shop()))
+        }),
+    ];
+    for (text, add, remove) in cases {
+        let mut access = Access::default();
+        let put = |access: &mut Access, policy, text: &str| {
+            let put = |access: &mut Access| {
+                (access.put_policy(&name(policy), text.into(), (name("ann"), 1), None)).unwrap();
+            };
+            commit(access, put).unwrap();
+        };
+        put(&mut access, "one", text);
+        commit(&mut access, add).unwrap();
+        commit(&mut access, remove).unwrap();
+        put(&mut access, "one", text);
+        put(&mut access, "other", "");
+        let refused = commit(&mut access, add);
+        assert!(
+            matches!(refused, Err(ChangeError::Reserved { .. })),
+            "{text}"
+        );
+        put(&mut access, "one", "");
+        assert_eq!(commit(&mut access, add), Ok(()));
+    }
+}

@@ -6,6 +6,7 @@ pub(super) mod certificates;
 pub(super) mod classes;
 pub(crate) mod erasure;
 pub(super) mod freeze;
+pub(crate) mod names;
 pub(super) mod operators;
 pub(super) mod passwords;
 pub(super) mod policies;

@@ -139,7 +139,7 @@ pub(crate) async fn delete_operator(call: &Call) -> Answer<Plan<'_>> {
     );
     let tenants = counted(access.tenants_of(&name).len(), "tenant");
     let effect = format!(
-        "deletes operator {name} with {keys}, revokes their certificates, and leaves {tenants} without an owner"
+        "deletes operator {name} with {keys}, revokes their certificates, and leaves {tenants} without an owner; the name cannot be used again"
     );
     // A revocation needs no key of the CA, and ends the operator's access as well.
     let revoke = format!("caxton revoke operator {name}");
@@ -148,7 +148,7 @@ pub(crate) async fn delete_operator(call: &Call) -> Answer<Plan<'_>> {
         None => None,
     };
     Ok(Plan::new(effect.clone(), async move {
-        // SECURITY: first, because they would be valid for a later operator of the same name.
+        // First, so that the deletion can be repeated if this fails.
         if let Some(ca) = ca {
             let revoked = ca.revoke_operator(name.as_str()).await;
             revoked.map_err(|error| failed(&error).command(revoke))?;

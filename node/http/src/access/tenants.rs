@@ -6,7 +6,10 @@ use std::{
 };
 
 use axum::{Json, http::StatusCode};
-use caxton_access::state::{Access, Team, TenantRow, of_tenant};
+use caxton_access::{
+    service::ChangeAccessError,
+    state::{Access, Team, TenantRow, of_tenant},
+};
 use caxton_actors::{
     gateway::AgentPort,
     ports::{AgentRecord, Ledger as _, unix_ms},
@@ -161,7 +164,7 @@ pub(crate) async fn admit(node: &App, tenant: &TenantId) -> Answer<bool> {
             directory::has_agents(&cluster.control, &cluster.state().borrow(), tenant)
         })
     };
-    if tenant.as_str() == "default" || access.tenants.contains_key(tenant) || is_listed() {
+    if access.tenants.contains_key(tenant) || is_listed() {
         return Ok(false);
     }
     let first = PageOf {
@@ -170,6 +173,10 @@ pub(crate) async fn admit(node: &App, tenant: &TenantId) -> Answer<bool> {
         limit: 1,
     };
     let is_new = node.tree.registry.page(first).await?.is_empty();
+    if is_new {
+        (access.refuse_reserved_tenant(tenant)).map_err(ChangeAccessError::Change)?;
+    }
+    let is_new = is_new && tenant.as_str() != "default";
     if is_new && !node.config.agents.create_tenants {
         let detail = format!(
             "unknown tenant `{tenant}`, and agents.create_tenants is false: check the name, or run caxton tenant create {tenant}"

@@ -25,6 +25,7 @@ use caxton_capabilities::{Address, Digest, Name, Principal, Reason, hex::hex};
 use caxton_egress::webhook::{Scheme, Verified};
 
 use crate::{
+    access::names::agent_id,
     authenticate::{origin, refuse_stranger, require_access_state},
     extract::{Caller, Method, OCTETS, PathParam, RequestTrace, any_body, name},
     limits::Budget,
@@ -151,6 +152,13 @@ pub(crate) async fn deliver_hook(
         .map(|key| (IDEMPOTENCY_KEY, key))
         .collect();
     let receiver = row.receiver(address);
+    let agent = receiver.without_entity().into_owned();
+    let id = agent_id(&context.seen(&caller), &agent);
+    if id.is_some_and(|id| !access.is_hook_for(address, &agent, id)) {
+        let detail = format!("the agent of webhook `{hook}` was deleted");
+        return Err(Failure::not_found(detail)
+            .remedy("to deliver to the new agent of that name, set the webhook again: caxton hook add --help"));
+    }
     let accepted = match Box::pin(send_here(
         &context, &caller, trace, &key, receiver, message, None,
     ))

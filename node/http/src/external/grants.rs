@@ -1,4 +1,4 @@
-//! Grants of secrets to agents. A grant is for a name, so it can be made before its agent is deployed, and outlasts that agent.
+//! Grants of secrets to agents. A grant can be made before its agent is deployed, and ends with that agent.
 
 use caxton_access::state::{ALL_AGENTS, Access};
 use caxton_actors::ports::unix_ms;

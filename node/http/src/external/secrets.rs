@@ -24,7 +24,7 @@ use zeroize::Zeroizing;
 
 use super::rows::{found, list, missing, permit_write, resource};
 use crate::{
-    access::change_record,
+    access::{change_record, names::agent_id},
     app::App,
     call::Call,
     convert::rfc3339_ms,
@@ -48,6 +48,13 @@ pub(super) fn shape(node: &App, access: &Access, name: &Address, row: &SecretRow
         .as_ref()
         .filter(|previous| previous.until_ms > now_ms);
     let aws_failure = node.external.aws_failure(name, row);
+    // The grants of deleted agents are kept only for a restore.
+    let is_valid = |grantee: &&String| {
+        grantee.parse().ok().is_none_or(|grantee| {
+            let agent = Address::new(name.tenant.clone(), grantee);
+            access.is_granted(name, &agent.agent, agent_id(node, &agent))
+        })
+    };
     Secret {
         name: name.to_string(),
         classification: row.classification.to_string(),
@@ -85,7 +92,7 @@ pub(super) fn shape(node: &App, access: &Access, name: &Address, row: &SecretRow
             .map(ToString::to_string)
             .collect(),
         databases: row.binding.databases.iter().cloned().collect(),
-        agents: row.agents.iter().cloned().collect(),
+        agents: row.agents.iter().filter(is_valid).cloned().collect(),
         used_by: access.users_of(name),
         set_at: rfc3339_ms(row.set.at_ms),
         set_by: row.set.by.clone(),

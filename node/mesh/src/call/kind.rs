@@ -94,6 +94,8 @@ kinds! {
     LastAccess = 23, SMALL, SMALL;
     /// Lets the leader commit rows of the access state again that a restore has lost.
     RecoverAccess = 24, ROW, SMALL;
+    /// Lets the leader note in the access state that an agent is being deleted.
+    RetireAgent = 25, SMALL, SMALL;
 }
 
 impl CallKind {

@@ -86,7 +86,8 @@ impl External {
         let failed = self.failed_secrets().get(&*agent.without_entity()).cloned();
         secrets.find_map(|(name, row)| {
             let error = self.values.check(row).err()?;
-            let is_needed = (has_placeholders && row.is_granted(&agent.agent))
+            // The grant of a restored agent counts here only once a reaction has failed on it.
+            let is_needed = (has_placeholders && access.is_granted(name, &agent.agent, None))
                 || has_user(&name.agent)
                 || failed.as_ref() == Some(name);
             is_needed.then(|| format!("node `{}` cannot use secret `{name}`: {error}", self.node))

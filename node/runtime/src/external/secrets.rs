@@ -95,7 +95,7 @@ impl Call<'_> {
             .access
             .secrets
             .get(name)
-            .filter(|row| row.is_granted(&agent.agent));
+            .filter(|_| (in_force.access).is_granted(name, &agent.agent, Some(self.caller.id)));
         row.ok_or_else(|| {
             self.deny(
                 (action, ExternalKind::Secret, name.agent.as_str()),
@@ -178,12 +178,10 @@ impl External {
             .parse()
             .map_err(|error| AgentError::Invalid(format!("invalid name of a secret: {error}")))?;
         let in_force = self.access.in_force();
-        let row = in_force
-            .access
-            .secrets
-            .get(&Address::new(agent.tenant.clone(), name.clone()));
+        let secret = Address::new(agent.tenant.clone(), name.clone());
+        let row = in_force.access.secrets.get(&secret);
         let row = row
-            .filter(|row| row.is_granted(&agent.agent))
+            .filter(|_| in_force.access.is_granted(&secret, &agent.agent, Some(id)))
             .ok_or_else(|| AgentError::Denied(not_granted(&name, agent)))?;
         Ok(Placeholder::new(&name, row.salt.as_bytes(), id.uuid().as_bytes()).to_string())
     }
