@@ -75,20 +75,19 @@ pub struct MakeCertificate {
 #[derive(Args, Clone, Debug)]
 #[command(
     after_help = "Roles: administrator, project-manager, agent-designer, operator, viewer; for everything, or for one tenant as ROLE@TENANT.
-The given roles and groups replace all existing ones: without --role the operator has no roles, without --group no groups."
+--role replaces all roles, --group all groups except teams, and --identity all identities. An absent flag changes nothing, and the value `none` removes all."
 )]
 pub struct SetOperator {
     /// Name of the operator
     #[arg(add = complete::names(&resources::OPERATOR))]
     pub name: String,
-    /// Role, for everything or in one tenant; repeatable
+    /// Role, for everything or in one tenant; repeatable. `none` removes all roles
     #[arg(long = "role", value_name = "ROLE[@TENANT]")]
     pub roles: Vec<String>,
-    /// Group that policies can refer to; repeatable
+    /// Group that policies can refer to; repeatable. `none` removes all groups except teams
     #[arg(long = "group", value_name = "GROUP")]
     pub groups: Vec<String>,
-    /// Identity in JSON Web Tokens: exact values of claims that never change; repeatable. `none` removes all identities;
-    /// if absent, they stay unchanged
+    /// Identity in JSON Web Tokens: exact values of claims that never change; repeatable. `none` removes all identities
     #[arg(long = "identity", value_name = "CLAIM=VALUE[,...]")]
     pub identities: Vec<String>,
 }

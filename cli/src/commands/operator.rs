@@ -20,8 +20,13 @@ use crate::{
     client::{Client, Request},
     error::CliError,
     exit::Exit,
-    render::shapes,
+    explain,
+    render::{document, shapes},
+    values::sanitize,
 };
+
+/// The value of a repeatable flag that stands for an empty list.
+const NONE: &str = "none";
 
 pub(super) async fn run(app: &App, command: OperatorCommand) -> Result<Exit, CliError> {
     match command {
@@ -93,35 +98,51 @@ async fn key(
     report_done(app, &shapes::OPERATOR, &answer, &said)
 }
 
+/// The list that the values of a flag stand for; `None` without the flag.
+fn replacement(flag: &str, values: &[String]) -> Result<Option<Vec<String>>, CliError> {
+    match values {
+        [] => Ok(None),
+        [none] if none == NONE => Ok(Some(Vec::new())),
+        _ if values.iter().any(|value| value == NONE) => Err(CliError::new(
+            &explain::USAGE,
+            Exit::Usage,
+            format!("`{flag} {NONE}` cannot be combined with other values"),
+        )),
+        _ => Ok(Some(values.to_vec())),
+    }
+}
+
 async fn set(app: &App, args: &SetOperator) -> Result<(), CliError> {
     let body = OperatorSpec {
-        roles: args.roles.clone(),
-        groups: args.groups.clone(),
-        identities: match args.identities.as_slice() {
-            [] => None,
-            [none] if none == "none" => Some(Vec::new()),
-            identities => Some(identities.to_vec()),
-        },
+        roles: replacement("--role", &args.roles)?,
+        groups: replacement("--group", &args.groups)?,
+        identities: replacement("--identity", &args.identities)?,
     };
     let path = paths::fill(paths::OPERATOR, &[&args.name]);
     let request = Request::new(Method::PUT, path).json(&body)?;
-    let answer = app.client()?.call_or_empty(request).await?;
-    report_done(app, &shapes::OPERATOR, &answer, &summary(args))?;
-    if args.roles.is_empty() {
+    let operator: Operator = app.client()?.call(request).await?;
+    let said = summary(&operator.name, &operator.roles, &operator.groups);
+    report_done(
+        app,
+        &shapes::OPERATOR,
+        &document::value(&operator)?,
+        &sanitize(&said, false),
+    )?;
+    if operator.roles.is_empty() {
         app.terminal
             .hint("  without roles, only policies give permissions; add roles with --role");
     }
     Ok(())
 }
 
-fn summary(args: &SetOperator) -> String {
-    let mut said = if args.roles.is_empty() {
-        format!("{} has no roles", args.name)
+fn summary(name: &str, roles: &[String], groups: &[String]) -> String {
+    let mut said = if roles.is_empty() {
+        format!("{name} has no roles")
     } else {
-        format!("{} has roles {}", args.name, args.roles.join(", "))
+        format!("{name} has roles {}", roles.join(", "))
     };
-    if !args.groups.is_empty() {
-        said.push_str(&format!("; groups {}", args.groups.join(", ")));
+    if !groups.is_empty() {
+        said.push_str(&format!("; groups {}", groups.join(", ")));
     }
     said
 }
@@ -133,13 +154,8 @@ mod tests {
     #[test]
     fn summary_lists_roles_and_groups() {
         let say = |roles: &[&str], groups: &[&str]| {
-            let owned = |all: &[&str]| all.iter().map(|one| (*one).to_owned()).collect();
-            summary(&SetOperator {
-                name: "ada".to_owned(),
-                roles: owned(roles),
-                groups: owned(groups),
-                identities: Vec::new(),
-            })
+            let owned = |all: &[&str]| Vec::from_iter(all.iter().map(|one| (*one).to_owned()));
+            summary("ada", &owned(roles), &owned(groups))
         };
         assert_eq!(say(&[], &[]), "ada has no roles");
         assert_eq!(

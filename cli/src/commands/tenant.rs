@@ -123,9 +123,9 @@ async fn delete(app: &App, client: &Client, name: &str, yes: bool) -> Result<(),
     )
 }
 
-async fn put(client: &Client, name: &str, quota: BTreeMap<String, u64>) -> Result<Value, CliError> {
+async fn put(client: &Client, name: &str, spec: &TenantSpec) -> Result<Value, CliError> {
     let path = paths::fill(paths::TENANT, &[name]);
-    let request = Request::new(Method::PUT, path).json(&TenantSpec { quota })?;
+    let request = Request::new(Method::PUT, path).json(spec)?;
     client.call_or_empty(request).await
 }
 
@@ -136,7 +136,7 @@ async fn create(
     name: &str,
     quota: &QuotaFlags,
 ) -> Result<(), CliError> {
-    let wanted = merged(BTreeMap::new(), quota, false);
+    let wanted = limits(quota);
     match look(client, name).await {
         // The node refuses that, with the reason.
         Ok(there) if there.state == "deleting" => {}
@@ -161,7 +161,7 @@ async fn create(
         Err(error) if error.exit == Exit::NotFound => {}
         Err(error) => return Err(error),
     }
-    let answer = put(client, name, wanted).await?;
+    let answer = put(client, name, &spec(wanted, true)).await?;
     report_done(
         app,
         &shapes::TENANT,
@@ -178,8 +178,9 @@ async fn bound(
     none: bool,
 ) -> Result<(), CliError> {
     let mut tenant = plain::get::<Tenant>(client, &TENANT, name).await?;
-    if none || given(quota).iter().any(|(_, most)| most.is_some()) {
-        put(client, name, merged(tenant.quota, quota, none)).await?;
+    let limits = limits(quota);
+    if none || !limits.is_empty() {
+        put(client, name, &spec(limits, none)).await?;
         tenant = look(client, name).await?;
     }
     let unbounded = tenant.quota.is_empty();
@@ -204,21 +205,18 @@ fn given(quota: &QuotaFlags) -> [(&'static str, Option<u64>); 7] {
     ]
 }
 
-/// Replaces the given limits; with `none`, removes all others.
-fn merged(
-    mut there: BTreeMap<String, u64>,
-    quota: &QuotaFlags,
-    none: bool,
-) -> BTreeMap<String, u64> {
-    if none {
-        there.clear();
-    }
-    for (name, most) in given(quota) {
-        if let Some(most) = most {
-            there.insert(name.to_owned(), most);
-        }
-    }
-    there
+/// The limits that the flags name.
+fn limits(quota: &QuotaFlags) -> BTreeMap<String, u64> {
+    let given = given(quota).into_iter();
+    given
+        .filter_map(|(name, most)| Some((name.to_owned(), most?)))
+        .collect()
+}
+
+/// The request that sets these limits. The node keeps the others, unless these are to be the only ones.
+fn spec(change: BTreeMap<String, u64>, removes_others: bool) -> TenantSpec {
+    let quota = removes_others.then(BTreeMap::new);
+    TenantSpec { quota, change }
 }
 
 async fn block(
@@ -257,37 +255,6 @@ async fn block(
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn map(all: &[(&str, u64)]) -> BTreeMap<String, u64> {
-        all.iter()
-            .map(|(name, most)| ((*name).to_owned(), *most))
-            .collect()
-    }
-
-    #[test]
-    fn quota_flags_change_only_the_given_limits() {
-        let there = || map(&[("agents", 5), ("memory_bytes", 1024), ("later_than_us", 7)]);
-        let flags = QuotaFlags {
-            agents: Some(0),
-            cpu: Some(250),
-            ..QuotaFlags::default()
-        };
-        assert_eq!(
-            merged(there(), &flags, false),
-            map(&[
-                ("agents", 0),
-                ("cpu_ms_per_s", 250),
-                ("later_than_us", 7),
-                ("memory_bytes", 1024)
-            ])
-        );
-        assert_eq!(merged(there(), &QuotaFlags::default(), false), there());
-        assert_eq!(merged(there(), &QuotaFlags::default(), true), map(&[]));
-        assert_eq!(
-            merged(there(), &flags, true),
-            map(&[("agents", 0), ("cpu_ms_per_s", 250)])
-        );
-    }
 
     /// An unknown name would have no effect.
     #[test]

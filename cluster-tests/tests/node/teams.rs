@@ -105,3 +105,54 @@ fn project_manager_runs_own_tenants_and_teams_and_no_others() -> Result<()> {
     );
     Ok(())
 }
+
+#[test]
+fn setting_an_operator_or_a_quota_changes_only_what_it_names() -> Result<()> {
+    let home = Home::new(binary())?;
+    let _node = home.start_node(&[])?;
+    succeed(
+        &home,
+        "set -e; caxton operator set bob --role viewer --group night --identity sub=bob
+         caxton tenant create shop --agents 5; caxton group set web@shop --operator bob",
+    )?;
+    let show = r#"--jq '[.roles, .groups, .identities // []] | map(join(",")) | join(";")'"#;
+    for (flags, expected) in [
+        ("", "viewer;night,web@shop;sub=bob"),
+        ("--role operator", "operator;night,web@shop;sub=bob"),
+        (
+            "--identity sub=robert",
+            "operator;night,web@shop;sub=robert",
+        ),
+        ("--group day", "operator;day,web@shop;sub=robert"),
+        ("--role none --group none", ";web@shop;sub=robert"),
+    ] {
+        let line = format!("caxton operator set bob {flags} {show}");
+        assert_eq!(succeed(&home, &line)?, expected, "{flags}");
+    }
+    run(&home, "caxton operator set bob --group none --group day")?.expect(2)?;
+
+    succeed(&home, "caxton --tenant bank agent deploy demo:echo")?;
+    for (tenant, change, expected) in [
+        (
+            "shop",
+            "tenant quota shop --messages 7",
+            "operator:admin agents,messages_per_s",
+        ),
+        (
+            "shop",
+            "api PUT /api/v1/tenants/shop --data '{}'",
+            "operator:admin agents,messages_per_s",
+        ),
+        (
+            "shop",
+            "tenant quota shop --none --cpu 9",
+            "operator:admin cpu_ms_per_s",
+        ),
+        ("bank", "tenant quota bank --agents 7", "node agents"),
+    ] {
+        let show = r#"--jq '.created_by + " " + (.quota | keys | join(","))'"#;
+        let line = format!("caxton {change} >/dev/null && caxton tenant show {tenant} {show}");
+        assert_eq!(succeed(&home, &line)?, expected, "{change}");
+    }
+    Ok(())
+}

@@ -72,6 +72,13 @@ pub(crate) fn map<'de, D: Deserializer<'de>>(
         .collect())
 }
 
+/// The same for a field that may be absent.
+pub(crate) fn optional_map<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<BTreeMap<String, u64>>, D::Error> {
+    map(deserializer).map(Some)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

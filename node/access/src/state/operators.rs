@@ -7,7 +7,8 @@ use caxton_config::identities::{Identities, Identity};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Access, ChangeError, ChangeRecord, bounded, external::SENDER_PREFIX, tenants::NODE, unknown,
+    Access, ChangeError, ChangeRecord, bounded, external::SENDER_PREFIX, teams::GROUPS_MAX,
+    tenants::NODE, unknown,
 };
 
 const OPERATORS_MAX: usize = 1_024;
@@ -143,6 +144,28 @@ impl Access {
         };
         self.operators.insert(name.clone(), row);
         Ok(true)
+    }
+
+    /// Creates an operator, or replaces only what is given. They stay in their teams, whose owners decide who is in them.
+    pub fn change_operator(
+        &mut self,
+        name: &Name,
+        roles: Option<BTreeSet<RoleGrant>>,
+        groups: Option<BTreeSet<String>>,
+        made: ChangeRecord,
+    ) -> Result<(), ChangeError> {
+        let before = self.operators.get(name);
+        let roles = roles.or_else(|| before.map(|row| row.roles.clone()));
+        let kept = before.iter().flat_map(|row| &row.groups);
+        let kept = kept.filter(|group| groups.is_none() || self.is_team(group));
+        let groups: BTreeSet<String> = kept.chain(groups.iter().flatten()).cloned().collect();
+        bounded(
+            groups.len().saturating_sub(1),
+            "groups of one operator",
+            GROUPS_MAX,
+        )?;
+        self.set_operator(name, roles.unwrap_or_default(), groups, made)
+            .map(drop)
     }
 
     /// Sets the identities of an operator at the issuer of JSON Web Tokens.

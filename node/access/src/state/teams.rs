@@ -10,7 +10,7 @@ use caxton_capabilities::{Name, Role, TenantId};
 use super::{Access, ChangeError, OperatorRow, RoleGrant, bounded, unknown};
 
 /// Of one operator. Each is a parent of the principal in every decision.
-const GROUPS_MAX: usize = 64;
+pub(super) const GROUPS_MAX: usize = 64;
 /// Roles of groups in one tenant.
 const ROLES_MAX: usize = 64;
 
@@ -113,6 +113,11 @@ impl Access {
         }
         roles.insert(held);
         Ok(())
+    }
+
+    /// A group of an identity provider can have an `@` too.
+    pub(super) fn is_team(&self, group: &str) -> bool {
+        (group.parse()).is_ok_and(|team: Team| self.tenants.contains_key(&team.tenant))
     }
 
     fn has_operator_in(&self, group: &str) -> bool {

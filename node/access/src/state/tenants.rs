@@ -72,6 +72,27 @@ impl Access {
         Ok(true)
     }
 
+    /// Sets the quotas in `change`, after `replacement` has replaced all of them. Only a request that is more than a change
+    /// makes the caller the owner of a tenant without one.
+    pub fn change_tenant(
+        &mut self,
+        name: &TenantId,
+        replacement: Option<BTreeMap<String, u64>>,
+        change: BTreeMap<String, u64>,
+        mut made: ChangeRecord,
+    ) -> Result<(), ChangeError> {
+        let before = self.tenants.get(name);
+        if replacement.is_none() && !change.is_empty() {
+            NODE.clone_into(&mut made.by);
+            made = before.map_or(made, |row| row.made.clone());
+        }
+        let mut quota = replacement
+            .or_else(|| before.map(|row| row.quota.clone()))
+            .unwrap_or_default();
+        quota.extend(change);
+        self.set_tenant(name, quota, made).map(drop)
+    }
+
     /// Blocks or unblocks a tenant. An unknown tenant is created.
     pub fn block_tenant(
         &mut self,

@@ -81,7 +81,8 @@ fn access() -> Vec<Operation> {
             .json::<Operator>(200, "The operator"),
         put("set_operator", OPERATOR)
             .doc("Creates or updates an operator.\n\n\
-                 The roles and groups in the body replace the current ones.")
+                 Each list in the body replaces the current one, and an absent list stays as it is. \
+                 The name of a deleted operator is never used again.")
             .needs(OperatorAdmin, Target::Operator)
             .changes(&[OperatorUpdated])
             .at(Responder::Leader)
@@ -92,7 +93,8 @@ fn access() -> Vec<Operation> {
             .status(422, OUT_OF_BOUNDS),
         delete("delete_operator", OPERATOR)
             .doc("Deletes an operator with their API keys; their certificates are revoked.\n\n\
-                 Their tenants stay, without an owner. Their agents keep running.")
+                 Their tenants stay, without an owner. Their agents keep running, without the authority of their deployer. \
+                 The name is never used again.")
             .needs(OperatorAdmin, Target::Operator)
             .changes(&[ResourceDeleted])
             .at(Responder::Leader)
@@ -204,7 +206,7 @@ fn access() -> Vec<Operation> {
             .json::<Tenant>(200, "The tenant"),
         put("set_tenant", TENANT)
             .doc("Creates or updates a tenant.\n\n\
-                 The quotas in the body replace the current ones.")
+                 `quota` replaces all quotas, and `change` only those that it names.")
             .needs(TenantAdmin, Target::Tenant)
             .changes(&[TenantUpdated])
             .at(Responder::Leader)

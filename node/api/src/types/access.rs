@@ -35,20 +35,20 @@ pub struct Operator {
     pub created_by: String,
 }
 
-/// The desired roles, groups and identities of an operator.
+/// The roles, groups and identities of an operator. An absent field changes nothing.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct OperatorSpec {
     /// Roles: `administrator`, `project-manager`, `agent-designer`, `operator` or `viewer`, for one tenant as
-    /// `ROLE@TENANT`; at most 64.
-    #[serde(default)]
+    /// `ROLE@TENANT`. At most 64; absent: unchanged.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schema(max_items = 64))]
-    pub roles: Vec<String>,
-    /// Groups, for use in policies; at most 64.
-    #[serde(default)]
+    pub roles: Option<Vec<String>>,
+    /// Groups, for use in policies. The operator also stays in their teams. At most 64; absent: unchanged.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schema(max_items = 64))]
-    pub groups: Vec<String>,
+    pub groups: Option<Vec<String>>,
     /// Claims that identify the operator in a JSON Web Token: `CLAIM=VALUE`, several claims separated by commas. Use
     /// exact values of claims that never change. At most 16; absent: unchanged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -207,9 +207,21 @@ pub struct Tenant {
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct TenantSpec {
-    /// Quotas by name, as `Tenant` lists them; without a quota only the limits of the node apply.
-    #[serde(default, deserialize_with = "whole::map")]
-    pub quota: BTreeMap<String, u64>,
+    /// All quotas by name, as `Tenant` lists them; without a quota only the limits of the node apply. Absent: unchanged.
+    #[serde(
+        default,
+        deserialize_with = "whole::optional_map",
+        skip_serializing_if = "Option::is_none"
+    )]
+    #[cfg_attr(test, schema(nullable = false))]
+    pub quota: Option<BTreeMap<String, u64>>,
+    /// Quotas to set, while the others stay. Without `quota`, the tenant's owner stays too.
+    #[serde(
+        default,
+        deserialize_with = "whole::map",
+        skip_serializing_if = "BTreeMap::is_empty"
+    )]
+    pub change: BTreeMap<String, u64>,
 }
 
 /// The members of a team.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use axum::{Json, http::StatusCode};
 use caxton_access::{
+    service::ChangeAccessError,
     service_tokens::LIFETIME_MS,
     state::{Access, OperatorRow, RoleGrant},
 };
@@ -70,13 +71,14 @@ fn find_operator(node: &Permitted, wanted: &Name) -> Answer<Operator> {
 pub(crate) async fn set_operator(call: &Call) -> Answer<Plan<'_>> {
     let (node, wanted, body): (_, Name, OperatorSpec) =
         (call.node()?, call.name("operator")?, call.body()?);
-    let (roles, groups) = (roles(&body.roles)?, groups(&body.groups)?);
+    let roles = body.roles.as_deref().map(roles).transpose()?;
+    let groups = body.groups.as_deref().map(groups).transpose()?;
     let identities = body.identities.as_deref().map(identities).transpose()?;
     let new_identities =
         (identities.as_ref()).map(|all| BTreeSet::from_iter(all.iter().map(ToString::to_string)));
     let (made, operator) = (change_record(node, None)?, wanted.clone());
     let change = move |access: &mut Access| {
-        access.set_operator(&operator, roles, groups, made)?;
+        access.change_operator(&operator, roles, groups, made)?;
         identities.map_or(Ok(()), |all| access.set_identities(&operator, all))
     };
     let listed = |all: &[String]| {
@@ -86,7 +88,10 @@ pub(crate) async fn set_operator(call: &Call) -> Answer<Plan<'_>> {
             all.join(", ")
         }
     };
-    let (roles, groups) = (listed(&body.roles), listed(&body.groups));
+    let mut planned = Access::clone(&call.context.access());
+    change.clone()(&mut planned).map_err(ChangeAccessError::Change)?;
+    let after = shape(&wanted, planned.operators.get(&wanted), node);
+    let (roles, groups) = (listed(&after.roles), listed(&after.groups));
     let before = find_operator(node, &wanted).ok();
     let (verb, mut words) = match &before {
         Some(before) => (

@@ -101,16 +101,26 @@ fn teams(access: &Access, tenant: &TenantId) -> BTreeMap<String, Vec<String>> {
 
 pub(crate) async fn set_tenant(call: &Call) -> Answer<Plan<'_>> {
     let (node, tenant): (_, TenantId) = (call.node()?, call.name("tenant")?);
-    let (TenantSpec { quota }, made) = (call.body()?, change_record(node, None)?);
-    let limits = quota.iter().map(|(limit, most)| format!("{limit} {most}"));
+    let (TenantSpec { quota, change }, made) = (call.body()?, change_record(node, None)?);
+    let limits = quota
+        .iter()
+        .flatten()
+        .chain(&change)
+        .map(|(limit, most)| format!("{limit} {most}"));
     let limits = limits.reduce(|all, one| format!("{all}, {one}"));
-    let limits = limits.as_deref().unwrap_or("no quota");
+    let is_kept = quota.is_none() && find_tenant(node, &tenant).is_ok();
+    let otherwise = if is_kept {
+        "the same quota"
+    } else {
+        "no quota"
+    };
+    let limits = limits.as_deref().unwrap_or(otherwise);
     let verb = find_tenant(node, &tenant).map_or("creates", |_exists| "changes");
     let effect = format!("{verb} tenant {tenant}: {limits}");
     let status = saved(node.access.in_force().access.tenants.contains_key(&tenant));
     let changed = tenant.clone();
     let edit = Edit::new(effect, move |access| {
-        access.set_tenant(&changed, quota, made)
+        access.change_tenant(&changed, quota, change, made)
     });
     Ok(edit.respond(move || Ok((status, Json(find_tenant(node, &tenant)?)))))
 }

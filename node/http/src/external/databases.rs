@@ -9,7 +9,8 @@ use caxton_databases::{Location, NamedStatement, Parameter, Settings};
 use caxton_egress::{CallFailure, FailureKind};
 
 use super::rows::{
-    delete, found, list, of_server, permit_write, resource, secret_words, usable_secret,
+    delete, found, list, of_server, permit_write, refuse_changed, resource, secret_words,
+    usable_secret,
 };
 use crate::{
     access::change_record,
@@ -230,7 +231,11 @@ pub(crate) async fn set_database(call: &Call) -> Answer<Plan<'_>> {
         secret_words(row.secret.as_ref())
     );
     let shown = shown(&address, &row, obstacle);
-    let edit = Edit::new(effect, move |access| access.set_database(&address, row));
+    let before = before.cloned();
+    let edit = Edit::new(effect, move |access| {
+        refuse_changed((KIND, &address), &access.databases, before.as_ref())?;
+        access.set_database(&address, row)
+    });
     Ok(edit.event(event).respond(|| Ok(Json(shown))))
 }
 

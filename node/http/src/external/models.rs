@@ -10,8 +10,8 @@ use caxton_egress::{FailureKind, models::check_fields};
 use serde_json::{Map, Value};
 
 use super::rows::{
-    SETTING_BYTES_MAX, check_bound, delete, found, list, of_server, permit_write, request_headers,
-    secret_words, server, usable_secret,
+    SETTING_BYTES_MAX, check_bound, delete, found, list, of_server, permit_write, refuse_changed,
+    request_headers, secret_words, server, usable_secret,
 };
 use crate::{
     access::change_record,
@@ -215,7 +215,9 @@ pub(crate) async fn set_model(call: &Call) -> Answer<Plan<'_>> {
         to.origin(),
         secret_words(row.secret.as_ref())
     );
+    let before = before.cloned();
     let edit = Edit::new(effect, move |access| {
+        refuse_changed((KIND, &address), &access.models, before.as_ref())?;
         access.models.insert(address, row);
         Ok(())
     });

@@ -46,6 +46,21 @@ pub(super) fn found<'a, R>(
         .ok_or_else(|| Failure::not_found(missing(kind, name).to_string()))
 }
 
+/// Refuses a change that was merged with an outdated row, because it would undo the change in between.
+pub(super) fn refuse_changed<R: PartialEq>(
+    (kind, name): (ExternalKind, &Address),
+    rows: &Table<Address, R>,
+    before: Option<&R>,
+) -> Result<(), ChangeError> {
+    if rows.get(name) == before {
+        return Ok(());
+    }
+    Err(ChangeError::Changed {
+        kind: kind.as_str(),
+        name: name.to_string(),
+    })
+}
+
 /// The rows that the caller may read.
 pub(super) fn list<R, T>(
     call: &Call,

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use axum::Json;
-use caxton_access::state::{Access, ChangeError, OAuthClient, RequestHeaders, ToolRow, ToolServer};
+use caxton_access::state::{Access, OAuthClient, RequestHeaders, ToolRow, ToolServer};
 use caxton_api::{
     codes,
     types::{self, NewToolServer, Page, Tool, ToolApproval, ToolServer as Shown, counted},
@@ -17,8 +17,8 @@ use caxton_egress::{CallFailure, Destination, FailureKind};
 use caxton_runtime::external::Listing;
 
 use super::rows::{
-    check_bound, delete, found, list, of_server, permit_write, request_headers, resource,
-    secret_words, server, usable_secret,
+    check_bound, delete, found, list, of_server, permit_write, refuse_changed, request_headers,
+    resource, secret_words, server, usable_secret,
 };
 use crate::{
     access::change_record,
@@ -343,7 +343,11 @@ pub(crate) async fn set_tool(call: &Call) -> Answer<Plan<'_>> {
         ),
         shape(&name, &row, Some(&listing)),
     );
-    let edit = Edit::new(effect, move |access| access.set_tool(&name, row));
+    let before = before.cloned();
+    let edit = Edit::new(effect, move |access| {
+        refuse_changed((KIND, &name), &access.tools, before.as_ref())?;
+        access.set_tool(&name, row)
+    });
     Ok(edit.event(event).respond(|| Ok(Json(shown))))
 }
 
@@ -381,12 +385,7 @@ pub(crate) async fn approve_tool(call: &Call) -> Answer<Plan<'_>> {
     let shown = shape(&name, &row, Some(&listing));
     let before = before.clone();
     let change = move |access: &mut Access| {
-        if access.tools.get(&name) != Some(&before) {
-            return Err(ChangeError::Changed {
-                kind: KIND.as_str(),
-                name: name.to_string(),
-            });
-        }
+        refuse_changed((KIND, &name), &access.tools, Some(&before))?;
         access.set_tool(&name, row)
     };
     Ok(Edit::new(effect, change).respond(|| Ok(Json(shown))))
