@@ -267,3 +267,27 @@ async fn session_is_in_both_servers_until_it_ends() -> Result<()> {
     );
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn text_of_events_is_erased_after_their_retention() -> Result<()> {
+    needs!(Postgres, OpenSsl);
+    let server = DatabaseServer::postgres().await?;
+    let mut home = home_with(&[("POSTGRES", &server)])?;
+    let mut node = home.start_node(&[])?;
+    until_audited(&home, &server, "node-1").await?;
+    server.sql(
+        "INSERT INTO caxton.audit_events (node, sequence, leaf, at, event_type, actor, event)
+         SELECT node, -days, kind, now() - days * interval '1 day', kind, 'operator:ada', '{}'
+         FROM (VALUES ('node-1', 89, 'agent.deployed'), ('node-1', 91, 'agent.deployed'), ('removed', 92, 'agent.deployed'),
+             ('node-1', 364, 'authorization.deny'), ('node-1', 366, 'authorization.deny')) AS old (node, days, kind)",
+    )?;
+    let kept = "SELECT count(*), string_agg((-sequence)::text, ' ' ORDER BY sequence DESC) FILTER (WHERE actor IS NOT NULL OR event IS NOT NULL)
+                FROM audit_events WHERE sequence < 0";
+    for (days, expected) in [("auto", "5|89 364"), ("100", "5|89")] {
+        node.stop()?;
+        home.set("CAXTON_AUDIT_RETENTION_DAYS", days);
+        node = home.start_node(&[])?;
+        until_rows(&server, kept, expected).await?;
+    }
+    node.stop().map(drop)
+}

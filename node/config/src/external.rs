@@ -10,6 +10,7 @@ use std::{
 use caxton_capabilities::{Name, TenantId};
 
 use super::{
+    Mode,
     network::Network,
     resolve::Resolver,
     units::{InvalidValue, shown},
@@ -33,19 +34,55 @@ const FIELDS: [&str; 8] = [
 /// Separates the items of a command's lists, which may contain commas.
 pub(super) const ITEM_END: &str = "\n";
 
-/// Addresses that are not public, and that agents may connect to: `10.1.0.0/16`, `10.1.2.3` or `127.0.0.1:11434`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Addresses that are not public, and that agents may connect to: `10.1.0.0/16`, `10.1.2.3` or `127.0.0.1:11434`, each
+/// optionally followed by `@TENANT` or `@*`.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AllowedAddresses {
     /// The network, or one address.
     pub network: Network,
     /// `None`: all ports.
     pub port: Option<u16>,
+    tenants: AllowedTenants,
+}
+
+/// What follows the `@`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum AllowedTenants {
+    Unnamed,
+    One(TenantId),
+    All,
+}
+
+impl AllowedAddresses {
+    /// The only tenant that may connect to them; `None` if all may. Without an `@`, a production node admits only `default`.
+    #[must_use]
+    pub fn tenant(&self, mode: Mode) -> Option<TenantId> {
+        match (&self.tenants, mode) {
+            (AllowedTenants::One(tenant), _) => Some(tenant.clone()),
+            (AllowedTenants::Unnamed, Mode::Production) => {
+                Some("default".parse().expect("it is a valid name"))
+            }
+            (AllowedTenants::Unnamed, Mode::Development) | (AllowedTenants::All, _) => None,
+        }
+    }
 }
 
 impl FromStr for AllowedAddresses {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let (text, tenants) = match text.split_once('@') {
+            None => (text, AllowedTenants::Unnamed),
+            Some((address, "*")) => (address, AllowedTenants::All),
+            Some((address, tenant)) => {
+                let invalid =
+                    "write the name of a tenant or `*` after the `@`, as in `10.1.2.3@acme`";
+                (
+                    address,
+                    AllowedTenants::One(tenant.parse().map_err(|_name| invalid)?),
+                )
+            }
+        };
         let (network, port) = match (text.parse::<SocketAddr>(), text.parse::<IpAddr>()) {
             (Ok(socket), _) => (Some(socket.ip().into()), Some(socket.port())),
             (_, Ok(address)) => (Some(address.into()), None),
@@ -54,7 +91,11 @@ impl FromStr for AllowedAddresses {
         let network = network.ok_or(
             "write addresses, not names, as in `127.0.0.1:11434`, `10.1.2.3` or `10.1.0.0/16`",
         )?;
-        Ok(Self { network, port })
+        Ok(Self {
+            network,
+            port,
+            tenants,
+        })
     }
 }
 
@@ -257,4 +298,27 @@ fn command(from: &mut Resolver<'_>, name: &str) -> Option<(Name, ToolCommand)> {
         );
     }
     Some((parsed.ok()?, command))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn private_address_is_open_to_all_tenants_of_a_production_node_only_with_a_star() {
+        for (text, development, production) in [
+            ("10.1.0.0/16", None, Some("default")),
+            ("[::1]:80@acme", Some("acme"), Some("acme")),
+            ("10.1.2.3@*", None, None),
+        ] {
+            let allowed: AllowedAddresses = text.parse().unwrap();
+            let found = [Mode::Development, Mode::Production].map(|mode| allowed.tenant(mode));
+            let expected =
+                [development, production].map(|name| name.map(|name| name.parse().unwrap()));
+            assert_eq!(found, expected, "{text}");
+        }
+        for text in ["10.1.2.3@", "10.1.2.3@a@b", "acme@10.1.2.3"] {
+            assert!(text.parse::<AllowedAddresses>().is_err(), "{text}");
+        }
+    }
 }

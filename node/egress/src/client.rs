@@ -11,7 +11,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use caxton_capabilities::WebOrigin;
+use caxton_capabilities::{TenantId, WebOrigin};
 use futures_util::{Stream, future::BoxFuture, stream};
 use http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
 use http_body_util::{BodyExt as _, Full};
@@ -230,9 +230,20 @@ pub struct Client {
 }
 
 impl Client {
+    /// A client that reaches only the private addresses that are allowed for all.
     #[must_use]
     pub fn new(network: Arc<Network>) -> Self {
-        let connector = Connector::new(Arc::clone(&network));
+        Self::with(Connector::new(network, None))
+    }
+
+    /// A client that also reaches those that are allowed for this tenant.
+    #[must_use]
+    pub fn of_tenant(network: Arc<Network>, tenant: &TenantId) -> Self {
+        Self::with(Connector::new(network, Some(tenant)))
+    }
+
+    fn with(connector: Connector) -> Self {
+        let network = Arc::clone(&connector.network);
         let pool = legacy::Client::builder(Executor(network))
             .timer(TokioTimer::new())
             .pool_timer(TokioTimer::new())

@@ -11,6 +11,7 @@ use std::{
     time::Duration,
 };
 
+use caxton_capabilities::TenantId;
 use futures_util::future::{BoxFuture, select_ok};
 use http::Uri;
 use hyper_util::rt::TokioIo;
@@ -44,7 +45,10 @@ const ATTEMPTS_MAX: u32 = 4;
 /// How a node reaches servers outside its cluster.
 #[derive(Clone, Debug, Default)]
 pub struct NetworkSettings {
+    /// For every client.
     pub allowed: Vec<PrivateNetwork>,
+    /// Each only for the client of its tenant.
+    pub allowed_tenants: Vec<(TenantId, PrivateNetwork)>,
     /// Empty: those of the system.
     pub name_servers: Vec<SocketAddr>,
     pub trust: Trust,
@@ -126,13 +130,17 @@ impl Network {
 #[derive(Clone, Debug)]
 pub(crate) struct Connector {
     pub(crate) network: Arc<Network>,
+    allowed: Arc<[PrivateNetwork]>,
     connections: Arc<Semaphore>,
     resolver: Arc<OnceCell<Resolver>>,
 }
 
 impl Connector {
-    pub(crate) fn new(network: Arc<Network>) -> Self {
+    pub(crate) fn new(network: Arc<Network>, tenant: Option<&TenantId>) -> Self {
+        let own = network.settings.allowed_tenants.iter();
+        let own = own.filter_map(|(of, allowed)| (Some(of) == tenant).then_some(allowed));
         Self {
+            allowed: own.chain(&network.settings.allowed).copied().collect(),
             connections: Arc::new(Semaphore::new(network.settings.tenant_connections_max)),
             resolver: Arc::default(),
             network,
@@ -146,7 +154,7 @@ impl Connector {
         port: u16,
     ) -> Result<Vec<SocketAddr>, CallFailure> {
         let found = self.resolve(host).await?;
-        let (mut class, allowed) = (None, &self.network.settings.allowed);
+        let (mut class, allowed) = (None, &*self.allowed);
         let mut addresses: Vec<_> = found
             .into_iter()
             .map(|ip| SocketAddr::new(ip, port))
@@ -159,7 +167,7 @@ impl Connector {
         match class {
             // The address is not named: tenants must not learn the names of the operator's network.
             Some(class) if addresses.is_empty() => Err(FailureKind::Denied.because(format!(
-                "`{host}:{port}` has a {class} address, which the node's setting `egress.allow_private` does not allow"
+                "`{host}:{port}` has a {class} address, which the node's setting `egress.allow_private` does not allow for this tenant"
             ))),
             _ => Ok(addresses),
         }

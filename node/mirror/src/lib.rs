@@ -12,11 +12,13 @@
 //! | `source` | this node's part of the state, as rows |
 //! | `tables` | writes the rows that have changed |
 //! | `events` | appends the audit log |
+//! | `retention` | erases the text of old events |
 //! | `sessions` | keys in Redis that expire unless they are renewed |
 #![forbid(unsafe_code)]
 #![expect(missing_docs, reason = "a name that needs no comment has none")]
 
 mod events;
+mod retention;
 mod schema;
 mod server;
 mod service;

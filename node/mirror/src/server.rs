@@ -103,6 +103,8 @@ pub struct Servers {
     pub(crate) redis: Option<Server>,
     /// Only letters, digits and `_`.
     pub(crate) name: String,
+    /// That of the audit log.
+    pub(crate) retention_days: Option<u32>,
 }
 
 impl Servers {
@@ -125,6 +127,7 @@ impl Servers {
             )?,
             redis: open("redis", &settings.redis_url, &settings.redis_password_file)?,
             name: settings.name.clone(),
+            retention_days: config.audit_retention_days,
         };
         Ok(Some(servers).filter(|all| all.postgres.is_some() || all.redis.is_some()))
     }

@@ -11,7 +11,7 @@ use caxton_egress::CallFailure;
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    events,
+    events, retention,
     server::{Server, Servers},
     sessions::SessionKeys,
     source::Source,
@@ -21,6 +21,7 @@ use crate::{
 /// The pause between two comparisons of the state.
 pub(crate) const ROUND: Duration = Duration::from_millis(250);
 const RETRY: Duration = Duration::from_secs(2);
+const RETENTION_RETRY: Duration = Duration::from_secs(300);
 
 /// How far one writer is.
 #[derive(Debug)]
@@ -101,6 +102,7 @@ impl Mirror {
                 postgres,
                 redis,
                 name,
+                retention_days,
             },
             [of_tables, of_events, of_sessions],
         ) = (&self.servers, &self.progress);
@@ -117,6 +119,16 @@ impl Mirror {
                 of_events.fail(server, &failure).await;
             }
         };
+        let retention = async {
+            while let Some(server) = postgres {
+                let Err(error) = retention::run(server, name, &self.source, *retention_days).await;
+                sleep(RETENTION_RETRY).await;
+                // The other writers report an outage.
+                if self.facts().failure.is_none() {
+                    tracing::warn!(%error, "old audit events were not erased in the mirror; the node tries again");
+                }
+            }
+        };
         let sessions = async {
             let mut keys = SessionKeys::default();
             while let Some(server) = redis {
@@ -124,6 +136,11 @@ impl Mirror {
                 of_sessions.fail(server, &failure).await;
             }
         };
-        tokio::join!(Box::pin(tables), Box::pin(events), Box::pin(sessions));
+        tokio::join!(
+            Box::pin(tables),
+            Box::pin(events),
+            Box::pin(retention),
+            Box::pin(sessions)
+        );
     }
 }

@@ -167,11 +167,7 @@ async fn measure(
     time: Duration,
     progress: mpsc::Sender<Figure>,
 ) -> Result<Vec<Figure>, BenchError> {
-    let network = std::net::IpAddr::from([127, 0, 0, 1]).into();
-    config.egress.allow_private = vec![caxton_config::AllowedAddresses {
-        network,
-        port: None,
-    }];
+    config.egress.allow_private = Vec::from_iter("127.0.0.1@*".parse().ok());
     if matches!(part, Part::Neighbour) {
         // As on a production node.
         config.agents.long_reaction_priority = caxton_config::LongReactionPriority::Idle;

@@ -422,3 +422,37 @@ async fn partition_returns_to_its_node_only_after_a_call_has_ended() -> Result<(
     ensure!(reply.starts_with("200 "), "{reply}");
     has_returned(&caller).await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn private_address_is_open_only_to_the_tenant_that_it_is_listed_for() -> Result<()> {
+    let Site {
+        mut home,
+        node,
+        server,
+        ..
+    } = Site::start().await?;
+    node.stop()?;
+    home.set(
+        "CAXTON_EGRESS_ALLOW_PRIVATE",
+        format!("{}@acme", server.address),
+    );
+    let node = home.start_node(&[])?;
+    let operator = Operator {
+        client: home.client()?,
+    };
+    let site = Site {
+        home,
+        node,
+        operator,
+        server,
+    };
+    for (agent, expected) in [
+        ("acme/one", "200"),
+        ("bank/one", "does not allow for this tenant"),
+    ] {
+        site.deploy(agent, "")?;
+        site.expect(agent, "fetch GET URL/echo", expected).await?;
+    }
+    assert_eq!(site.server.received().len(), 1);
+    Ok(())
+}

@@ -206,8 +206,9 @@ pub(crate) async fn set_model(call: &Call) -> Answer<Plan<'_>> {
     if let Ok(Err(failure)) = checked
         && failure.kind == FailureKind::Denied
     {
-        return Err(of_server(&failure)
-            .remedy("add the address to `egress.allow_private` on each node, and restart it"));
+        return Err(of_server(&failure).remedy(
+            "add `ADDRESS@TENANT` to `egress.allow_private` on each node, and restart it",
+        ));
     }
     let effect = format!(
         "sets model {address} to `{}` of {provider} at {}, with {}",

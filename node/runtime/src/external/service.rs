@@ -73,13 +73,21 @@ impl ExternalParts {
         // The store and the API must not run out of files because servers are slow.
         let connections_max = (2 * egress.calls_max)
             .min(usize::try_from(raise_open_files() / 2).unwrap_or(usize::MAX));
-        let allowed = egress.allow_private.iter().map(|one| PrivateNetwork {
-            address: one.network.address(),
-            prefix: one.network.bits(),
-            port: one.port,
-        });
+        let (mut allowed, mut allowed_tenants) = (Vec::new(), Vec::new());
+        for one in &egress.allow_private {
+            let addresses = PrivateNetwork {
+                address: one.network.address(),
+                prefix: one.network.bits(),
+                port: one.port,
+            };
+            match one.tenant(config.node.mode) {
+                Some(tenant) => allowed_tenants.push((tenant, addresses)),
+                None => allowed.push(addresses),
+            }
+        }
         let network = NetworkSettings {
-            allowed: allowed.collect(),
+            allowed,
+            allowed_tenants,
             connections_max,
             tenant_connections_max: (2 * egress.tenant_calls_max).min(connections_max.div_ceil(2)),
             ..network_settings(config).map_err(OpenExternalError::Network)?
@@ -308,7 +316,7 @@ impl External {
     fn tenant<T>(&self, tenant: &TenantId, read: impl FnOnce(&Tenant) -> T) -> T {
         let mut tenants = self.tenants.lock().unwrap_or_else(PoisonError::into_inner);
         read(tenants.entry(tenant.clone()).or_insert_with(|| Tenant {
-            client: Client::new(Arc::clone(&self.network)),
+            client: Client::of_tenant(Arc::clone(&self.network), tenant),
             calls: Arc::new(Semaphore::new(self.tenant_calls_max)),
         }))
     }
