@@ -232,6 +232,9 @@ pub struct Hop {
     pub at_us: u64,
     /// What happened.
     pub step: Step,
+    /// The tenant whose share of the traces it is recorded in. Recorded hops no longer have it.
+    #[serde(skip)]
+    pub tenant: Option<caxton_capabilities::TenantId>,
 }
 
 /// What happened to a message.

@@ -19,6 +19,7 @@ use caxton_store::StoredLedger;
 use tokio::time::Instant;
 
 use super::{
+    access::erasure::contents,
     call::Call,
     convert,
     deploy::{Report, committed},
@@ -213,6 +214,7 @@ pub(crate) async fn remove_agent(call: &Call) -> Answer<Plan<'_>> {
         let record = remove(node, address)
             .await
             .map_err(|error| unknown(node, error))?;
+        contents::until_erased(node).await;
         let (details, sequence) = (format!("was version {}", record.current), record.sequence);
         Ok(Done::new(details, Json(Agent { sequence, ..before })))
     }))
@@ -235,6 +237,7 @@ pub(crate) async fn remove(
         let _remains = Placed::Fixed.write(&ledger, &record.address).await;
     }
     node.logs.forget(record.id);
+    contents::erase(node, record.address.clone(), record.id);
     node.freed.notify_one();
     Ok(record)
 }

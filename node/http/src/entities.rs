@@ -26,6 +26,7 @@ use caxton_store::StoredLedger;
 use serde::Deserialize;
 
 use super::{
+    access::erasure::contents,
     agents::{agent_record, lost_data},
     call::Call,
     convert::{count, rfc3339_ms},
@@ -239,6 +240,17 @@ pub(crate) async fn get_entity(call: &Call) -> Answer<Json<Entity>> {
     }))
 }
 
+/// Deletes entities with their traces and logs. Returns how many existed.
+async fn delete(node: &Permitted, port: &Arc<AgentPort>, ids: Vec<EntityId>) -> Answer<u64> {
+    let deleted = node.tree.gateway.delete_entities(port, ids.clone()).await;
+    // Also after an error, because some may be deleted.
+    for id in ids {
+        contents::erase(node, port.address.with_entity(id), port.agent_id());
+    }
+    contents::until_erased(node).await;
+    Ok(deleted?)
+}
+
 pub(crate) async fn delete_entity(call: &Call) -> Answer<Plan<'_>> {
     let (node, address) = (call.node()?, named(call)?);
     let (port, storage) = (
@@ -250,7 +262,7 @@ pub(crate) async fn delete_entity(call: &Call) -> Answer<Plan<'_>> {
         format!("deletes entity {address} with {lost}"),
         async move {
             let ids = Vec::from_iter(address.entity.clone());
-            if node.tree.gateway.delete_entities(&port, ids).await? == 0 {
+            if delete(node, &port, ids).await? == 0 {
                 return Err(unknown(&address));
             }
             Ok(Done::new(
@@ -285,7 +297,7 @@ pub(crate) async fn delete_entities(call: &Call) -> Answer<Plan<'_>> {
             next,
         } = selection;
         let ids = permitted.into_iter().map(|listed| listed.id).collect();
-        let deleted = node.tree.gateway.delete_entities(&port, ids).await?;
+        let deleted = delete(node, &port, ids).await?;
         let response = Json(DeletedEntities {
             deleted,
             denied,

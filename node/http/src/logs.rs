@@ -64,7 +64,7 @@ pub(crate) async fn list_log(call: &Call) -> Answer<Json<Page<LogLine>>> {
     let after = query.cursor.as_deref().map(number).transpose()?;
     let node = call.node()?;
     let agent = agent_record(node, &address).await?.agent_id();
-    let behind = after.and_then(|after| node.logs.behind(agent, &after.into()));
+    let behind = after.filter(|after| node.logs.has_reached(agent, *after));
     let (all, is_visible) = (
         node.logs.tail(agent, behind, usize::MAX),
         visibility(call, address),
@@ -168,7 +168,14 @@ mod tests {
 
     fn following(logs: &Logs, agent: AgentId) -> Lines {
         let coming = logs.follow(agent);
-        logs.write(agent, None, String::new(), "info", "between");
+        logs.write(
+            &"acme".parse().unwrap(),
+            agent,
+            None,
+            String::new(),
+            "info",
+            "between",
+        );
         Lines {
             kept: logs.tail(agent, None, 10).into(),
             coming,
@@ -181,9 +188,23 @@ mod tests {
     #[tokio::test]
     async fn a_line_written_while_a_stream_opens_is_sent_once() {
         let (logs, agent) = (Logs::default(), AgentId::from_uuid(Uuid::from_u128(1)));
-        logs.write(agent, None, String::new(), "info", "before");
+        logs.write(
+            &"acme".parse().unwrap(),
+            agent,
+            None,
+            String::new(),
+            "info",
+            "before",
+        );
         let mut lines = following(&logs, agent);
-        logs.write(agent, None, String::new(), "info", "after");
+        logs.write(
+            &"acme".parse().unwrap(),
+            agent,
+            None,
+            String::new(),
+            "info",
+            "after",
+        );
         let mut texts = Vec::new();
         for _ in 0..3 {
             let Next::Item(id, line) = lines.next().await else {
@@ -206,7 +227,14 @@ mod tests {
             is_visible: Box::new(|_| true),
         };
         for _ in 0..1_000 {
-            logs.write(agent, None, String::new(), "info", "x");
+            logs.write(
+                &"acme".parse().unwrap(),
+                agent,
+                None,
+                String::new(),
+                "info",
+                "x",
+            );
         }
         assert!(matches!(lines.next().await, Next::Lagged(lost) if lost > 0));
         let mut lines = Lines {

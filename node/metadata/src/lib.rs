@@ -78,7 +78,7 @@ pub use copy_file::copied_rows;
 pub use copy_file::is_copy_unsaved;
 pub use node_keys::NodeKeys;
 pub use partition_row::{Constraint, CopyRow, DISKS, DiskRow, Founding, PARTITIONS, PartitionRow};
-pub use permission::{ACCESS, ACCESS_KEY, ERASED, GATEWAYS, ISSUERS};
+pub use permission::{ACCESS, ACCESS_KEY, ERASED, ERASURES, GATEWAYS, ISSUERS};
 pub use propagation::Propagation;
 pub use published::{Changes, Cursor};
 pub use role::Role;

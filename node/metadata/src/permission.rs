@@ -3,7 +3,7 @@
 //! | row | writer |
 //! |---|---|
 //! | `agents/TENANT/NAME` | the node that it names, or one with a copy of its partition; a row of another node only if that one was removed. A node can move an agent that it can run into any partition |
-//! | `issuers/NODE`, `disks/NODE`, `gateways/NODE`, `erased/NODE`, `usage/NODE/…` | that node |
+//! | `issuers/NODE`, `disks/NODE`, `gateways/NODE`, `erased/NODE`, `erasures/NODE`, `usage/NODE/…` | that node |
 //! | all others | the leader |
 //!
 //! SECURITY: the leader evaluates this for every transaction of another member, whose name its certificate proves. A
@@ -25,6 +25,8 @@ pub const ISSUERS: &str = "issuers/";
 pub const GATEWAYS: &str = "gateways/";
 /// The ledgers in which each node has erased the tenants that are being deleted.
 pub const ERASED: &str = "erased/";
+/// The deleted agents and entities whose traces and logs each node asks the others to erase.
+pub const ERASURES: &str = "erasures/";
 /// What the agents on each node have used today.
 pub(crate) const USAGE: &str = "usage/";
 /// Operators, keys, tenants, policies, secrets and revocations.
@@ -64,7 +66,7 @@ pub(super) fn permit(
                 "row `{name}` has more than {MEMBER_ROW_BYTES_MAX} bytes"
             ));
         }
-        if [ISSUERS, DISKS, GATEWAYS, ERASED]
+        if [ISSUERS, DISKS, GATEWAYS, ERASED, ERASURES]
             .iter()
             .any(|prefix| name.strip_prefix(prefix) == Some(author))
         {

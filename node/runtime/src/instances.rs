@@ -80,7 +80,8 @@ impl ProgramHost {
             return Ok(());
         };
         let at = line_time(&*self.environment);
-        self.logs.write(order.agent, None, at, "node", &reason);
+        self.logs
+            .write(&agent.tenant, order.agent, None, at, "node", &reason);
         Err(ProgramFailure::unavailable(reason))
     }
 

@@ -22,8 +22,15 @@ pub struct RefusalLog<C> {
 impl<C: Clock> Refusals for RefusalLog<C> {
     fn refused(&self, agent: AgentId, messages: &[RefusedMessage]) {
         let at = line_time(&*self.clock);
+        let Some(sender) = messages
+            .iter()
+            .find_map(|one| one.envelope.sender.as_agent())
+        else {
+            return;
+        };
         let write = |message, text: &str| {
-            self.logs.write(agent, message, at.clone(), "node", text);
+            self.logs
+                .write(&sender.tenant, agent, message, at.clone(), "node", text);
         };
         for message in messages.iter().take(LINES_MAX) {
             let envelope = &message.envelope;
@@ -45,17 +52,26 @@ impl<C: Clock> Refusals for RefusalLog<C> {
     }
 
     fn discarded(&self, agent: AgentId, handled: &Envelope, fault: &ProgramFailure) {
+        let Some(receiver) = handled.receiver.as_agent() else {
+            return;
+        };
         let about = LineMessage {
             id: handled.id,
             trace: handled.trace.trace,
-            entity: handled.receiver.as_agent().and_then(|of| of.entity.clone()),
+            entity: receiver.entity.clone(),
         };
         let text = format!(
             "the reaction was discarded: {}: {}",
             fault.kind, fault.reason
         );
-        self.logs
-            .write(agent, Some(about), line_time(&*self.clock), "node", &text);
+        self.logs.write(
+            &receiver.tenant,
+            agent,
+            Some(about),
+            line_time(&*self.clock),
+            "node",
+            &text,
+        );
     }
 }
 

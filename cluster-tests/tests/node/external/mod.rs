@@ -7,6 +7,7 @@ mod cancellation;
 mod classes;
 mod commands;
 mod databases;
+mod erasure;
 mod hooks;
 mod http;
 mod keys;

@@ -1,8 +1,11 @@
-//! Erases the agents, messages and dead letters of tenants that are being deleted.
+//! Erases the agents, messages, dead letters, traces and logs of tenants that are being deleted. `contents` erases the traces and logs
+//! of single agents and entities.
 //!
 //! Each node erases them in the ledgers that it writes, and reports those in its row `erased/NODE`. The leader frees the name when
 //! every member has reported, and every partition is in some report. So a deletion outlasts restarts and elections.
 
+mod announcement;
+pub(crate) mod contents;
 mod progress;
 
 use std::{collections::BTreeMap, error::Error, sync::Arc, time::Duration};
@@ -14,7 +17,7 @@ use caxton_capabilities::TenantId;
 use caxton_cluster::directory;
 use caxton_mesh::membership::State;
 use caxton_metadata::{Change, ERASED};
-use caxton_store::{DeadLetterFilter, StoredLedger};
+use caxton_store::{DeadLetterFilter, StoredLedger, history::Erased};
 use futures_util::{StreamExt as _, stream};
 use tokio::time::sleep;
 
@@ -37,6 +40,10 @@ type RoundError = Box<dyn Error + Send + Sync>;
 
 /// Runs until it is dropped.
 pub(crate) async fn run(app: Arc<App>) {
+    tokio::join!(contents::run(&app), erase_tenants(&app));
+}
+
+async fn erase_tenants(app: &Arc<App>) {
     let mut changes = app.access.changes();
     let mut all: BTreeMap<Deletion, Progress> = BTreeMap::new();
     loop {
@@ -45,13 +52,13 @@ pub(crate) async fn run(app: Arc<App>) {
         let report: Report = (all.iter())
             .map(|(deletion, progress)| (deletion.clone(), progress.report.clone()))
             .collect();
-        let unpublished = publish(&app, &report)
+        let unpublished = publish(app, &report)
             .await
             .err()
             .map(|error| error.to_string());
         for deletion in &deletions {
             let progress = all.entry(deletion.clone()).or_default();
-            let error = round(&app, deletion, progress).await.err();
+            let error = round(app, deletion, progress).await.err();
             let error = error
                 .map(|error| error.to_string())
                 .or_else(|| unpublished.clone());
@@ -67,9 +74,21 @@ pub(crate) async fn run(app: Arc<App>) {
     }
 }
 
-async fn round(app: &App, deletion: &Deletion, progress: &mut Progress) -> Result<(), RoundError> {
+async fn round(
+    app: &Arc<App>,
+    deletion: &Deletion,
+    progress: &mut Progress,
+) -> Result<(), RoundError> {
     let mut empty = Ledgers::new();
-    let erased = erase(app, &deletion.0, &mut empty).await;
+    let mut erased = erase(app, &deletion.0, &mut empty).await;
+    // The node's own ledger stands for its traces and logs too. It is empty only when no node has an agent of the tenant.
+    if empty.contains(&None)
+        && !progress.report.erased.contains(&None)
+        && let Err(error) = contents::apply(app, Erased::tenant(deletion.0.clone())).await
+    {
+        empty.remove(&None);
+        erased = Err(error);
+    }
     progress.found_empty(empty);
     let leads = (app.cluster.as_ref())
         .is_none_or(|cluster| cluster.leader().as_deref() == Some(app.about.name.as_str()));
@@ -222,7 +241,7 @@ async fn finish(app: &App, (tenant, begun_ms): &Deletion) -> Result<(), RoundErr
         );
         app.audit.append(event.ended(
             Ending::Success,
-            "all nodes have erased its agents, messages and dead letters",
+            "all nodes have erased its agents, messages, dead letters, traces and logs",
         ));
         tracing::info!(%tenant, "tenant deleted");
     }

@@ -107,7 +107,14 @@ mod tests {
                 id: id.parse().unwrap(),
                 trace: "0af7651916cd43dd8448eb211c80319c".parse().unwrap(),
             };
-            logs.write(agent, Some(message), String::new(), "info", "x");
+            logs.write(
+                &"acme".parse().unwrap(),
+                agent,
+                Some(message),
+                String::new(),
+                "info",
+                "x",
+            );
         }
         let conditions = Conditions {
             entity: None,

@@ -178,7 +178,14 @@ mod tests {
         let agent: AgentId = "agt_00000000000000000000000001".parse().unwrap();
         let logs = Logs::default();
         for _ in 0..LIMIT_MAX + 3 {
-            logs.write(agent, None, "2026".to_owned(), "info", "x");
+            logs.write(
+                &"acme".parse().unwrap(),
+                agent,
+                None,
+                "2026".to_owned(),
+                "info",
+                "x",
+            );
         }
         let start = |seen: Option<&str>| {
             let seen = seen.map(|seen| LinePosition::parse(seen).unwrap());

@@ -18,6 +18,7 @@ fn trace() -> TraceId {
 
 fn hop(message: u128, at_us: u64, step: Step) -> Hop {
     Hop {
+        tenant: None,
         trace: trace(),
         message: id(message),
         at_us,

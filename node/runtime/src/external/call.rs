@@ -219,6 +219,7 @@ impl Caller {
     pub(super) fn log(&self, text: &str) {
         let at = line_time(&*self.node.environment);
         self.node.logs.write(
+            &self.address.tenant,
             self.id,
             Some(self.line_message()),
             at,

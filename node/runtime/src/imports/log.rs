@@ -14,9 +14,14 @@ impl AgentHost {
     pub(crate) fn write_log(&self, level: &str, text: &str) {
         let at = line_time(&*self.node.environment);
         let message = self.authority.handled();
-        self.node
-            .logs
-            .write(self.agent, message, at, level, &self.noted.masked(text));
+        self.node.logs.write(
+            &self.address.tenant,
+            self.agent,
+            message,
+            at,
+            level,
+            &self.noted.masked(text),
+        );
     }
 
     /// Writes a fault to the agent's log, so that its author sees why a message failed.

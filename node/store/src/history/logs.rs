@@ -6,10 +6,10 @@ use std::{
 };
 
 use caxton_api::types::LogLine;
-use caxton_capabilities::{AgentId, EntityId, MessageId, TraceId};
+use caxton_capabilities::{AgentId, EntityId, MessageId, TenantId, TraceId};
 use tokio::sync::broadcast;
 
-use crate::history::Queue;
+use super::{Erased, Queue, shares::ShareOf};
 
 /// Bytes of text per agent: × 10,000 agents that all log = 640 MiB. Many short lines need up to 20 times as much, because
 /// each has about 300 bytes besides its text.
@@ -25,6 +25,8 @@ const FOLLOW_ALL_MAX: usize = 1_024;
 
 #[derive(Debug)]
 struct Log {
+    /// `None` until a line names it.
+    tenant: ShareOf,
     /// Lines of the levels `error` and `node` that are older than all of `recent`.
     failures: Lines,
     recent: Lines,
@@ -46,8 +48,7 @@ struct Lines {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Seen {
     sequence: u64,
-    /// Missing in ids of earlier versions.
-    at: Option<String>,
+    at: String,
 }
 
 impl Seen {
@@ -58,18 +59,9 @@ impl Seen {
 
     /// Parses an event id; `None` if it is invalid.
     pub fn parse(id: &str) -> Option<Self> {
-        let (sequence, at) = match id.split_once('@') {
-            Some((sequence, at)) => (sequence, Some(at.to_owned())),
-            None => (id, None),
-        };
-        let sequence = sequence.parse().ok()?;
+        let (sequence, at) = id.split_once('@')?;
+        let (sequence, at) = (sequence.parse().ok()?, at.to_owned());
         Some(Self { sequence, at })
-    }
-}
-
-impl From<u64> for Seen {
-    fn from(sequence: u64) -> Self {
-        Self { sequence, at: None }
     }
 }
 
@@ -104,12 +96,13 @@ impl Logs {
     }
 
     /// Adds a line of an earlier process. These lines must be added in order, before any new one.
-    pub(crate) fn restore(&self, agent: AgentId, line: LogLine) {
+    pub(super) fn restore(&self, tenant: ShareOf, agent: AgentId, line: LogLine) {
         let mut logs = self
             .of_agents
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
         let log = logs.entry(agent).or_insert_with(Log::new);
+        log.tenant = tenant;
         log.next = log.next.max(line.sequence.saturating_add(1));
         log.keep(line);
     }
@@ -117,6 +110,7 @@ impl Logs {
     /// Adds a line. Control characters are escaped: a log is shown on terminals.
     pub fn write(
         &self,
+        tenant: &TenantId,
         agent: AgentId,
         message: Option<LineMessage>,
         at: String,
@@ -139,8 +133,9 @@ impl Logs {
             entity: message.and_then(|message| Some(message.entity?.to_string())),
         };
         log.next += 1;
+        log.tenant.get_or_insert_with(|| tenant.clone());
         if let Some(queue) = &self.kept {
-            queue.line(agent, &line);
+            queue.line(tenant, agent, &line);
         }
         if let Some(followers) = &log.followers
             && followers.send(line.clone()).is_err()
@@ -173,15 +168,19 @@ impl Logs {
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
         let log = logs.get(&agent)?;
-        let is_same = |line: &LogLine| seen.at.as_ref().is_none_or(|at| *at == line.at);
         let mut lines = log.lines();
         let is_ours = match lines.find(|line| line.sequence >= seen.sequence) {
-            Some(line) if line.sequence == seen.sequence => is_same(line),
+            Some(line) if line.sequence == seen.sequence => line.at == seen.at,
             // The line is older than the remaining ones.
             Some(_) => true,
             None => false,
         };
         is_ours.then_some(seen.sequence)
+    }
+
+    /// Whether the log has a line with this sequence number or a later one. If not, the number is of an earlier log of this agent.
+    pub fn has_reached(&self, agent: AgentId, sequence: u64) -> bool {
+        (self.tail(agent, None, 1).last()).is_some_and(|line| line.sequence >= sequence)
     }
 
     /// The last `limit` lines, or the first `limit` after the sequence number `after`.
@@ -226,6 +225,26 @@ impl Logs {
             .subscribe()
     }
 
+    /// Erases lines in memory. Other logs wait meanwhile.
+    pub fn apply(&self, erased: &Erased) {
+        let mut logs = self
+            .of_agents
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        for (agent, log) in &mut *logs {
+            let share = log.tenant.as_ref();
+            if !erased.concerns(share) {
+                continue;
+            }
+            for kept in [&mut log.failures, &mut log.recent] {
+                (kept.lines).retain(|line| {
+                    !erased.has_line(share, *agent, line.entity.as_deref(), &line.at)
+                });
+                kept.bytes = kept.lines.iter().map(bytes_of).sum();
+            }
+        }
+    }
+
     /// Deletes the log of a removed agent.
     pub fn forget(&self, agent: AgentId) {
         self.of_agents
@@ -238,6 +257,7 @@ impl Logs {
 impl Log {
     fn new() -> Self {
         Self {
+            tenant: None,
             failures: Lines::default(),
             recent: Lines::default(),
             next: 1,
@@ -303,7 +323,14 @@ mod tests {
         let (logs, agent) = (Logs::default(), AgentId::from_uuid(Uuid::from_u128(1)));
         let line = "x".repeat(BYTES_MAX / 4);
         for _ in 0..10 {
-            logs.write(agent, None, String::new(), "info", &line);
+            logs.write(
+                &"acme".parse().unwrap(),
+                agent,
+                None,
+                String::new(),
+                "info",
+                &line,
+            );
         }
         let kept = logs.tail(agent, None, 100);
         assert_eq!(
@@ -321,7 +348,14 @@ mod tests {
             .into_iter()
             .chain(["info"; 10])
         {
-            logs.write(agent, None, String::new(), level, &text);
+            logs.write(
+                &"acme".parse().unwrap(),
+                agent,
+                None,
+                String::new(),
+                level,
+                &text,
+            );
         }
         let kept = |after, limit| -> Vec<u64> {
             let lines = logs.tail(agent, after, limit);
@@ -336,7 +370,14 @@ mod tests {
     fn number_of_empty_lines_is_limited() {
         let (logs, agent) = (Logs::default(), AgentId::from_uuid(Uuid::from_u128(1)));
         for _ in 0..5_000 {
-            logs.write(agent, None, String::new(), "info", "");
+            logs.write(
+                &"acme".parse().unwrap(),
+                agent,
+                None,
+                String::new(),
+                "info",
+                "",
+            );
         }
         assert_eq!(logs.tail(agent, None, usize::MAX).len(), 4_096);
     }
@@ -345,10 +386,24 @@ mod tests {
     async fn follower_of_all_agents_receives_their_new_lines() {
         let logs = Logs::default();
         let agents = [1, 2].map(|number| AgentId::from_uuid(Uuid::from_u128(number)));
-        logs.write(agents[0], None, String::new(), "info", "before");
+        logs.write(
+            &"acme".parse().unwrap(),
+            agents[0],
+            None,
+            String::new(),
+            "info",
+            "before",
+        );
         let mut follower = logs.follow_all();
         for agent in agents {
-            logs.write(agent, None, String::new(), "info", "after");
+            logs.write(
+                &"acme".parse().unwrap(),
+                agent,
+                None,
+                String::new(),
+                "info",
+                "after",
+            );
             let (of, line) = follower.recv().await.unwrap();
             assert_eq!((of, line.text.as_str()), (agent, "after"));
         }
@@ -357,7 +412,14 @@ mod tests {
     #[test]
     fn control_characters_in_log_lines_are_escaped() {
         let (logs, agent) = (Logs::default(), AgentId::from_uuid(Uuid::from_u128(1)));
-        logs.write(agent, None, String::new(), "info", "\u{1b}[2Jgone\r\n");
+        logs.write(
+            &"acme".parse().unwrap(),
+            agent,
+            None,
+            String::new(),
+            "info",
+            "\u{1b}[2Jgone\r\n",
+        );
         assert_eq!(logs.tail(agent, None, 1)[0].text, "\\u{1b}[2Jgone\\r\\n");
     }
 
@@ -367,14 +429,20 @@ mod tests {
         let behind = |id: &str| logs.behind(agent, &Seen::parse(id).unwrap());
         assert_eq!(behind("7@noon"), None);
         for at in ["one", "two", "three"] {
-            logs.write(agent, None, at.to_owned(), "info", "x");
+            logs.write(
+                &"acme".parse().unwrap(),
+                agent,
+                None,
+                at.to_owned(),
+                "info",
+                "x",
+            );
         }
         assert_eq!(behind("2@two"), Some(2));
         assert_eq!(behind("2@yesterday"), None);
-        assert_eq!(behind("2"), Some(2), "an id of an earlier version");
-        assert_eq!(behind("4"), None);
+        assert_eq!(behind("4@four"), None);
         assert_eq!(behind("0@before"), Some(0));
-        for wrong in ["", "x", "@2", "-1", "2.5@two"] {
+        for wrong in ["", "x", "2", "@2", "-1", "2.5@two"] {
             assert_eq!(Seen::parse(wrong), None, "{wrong}");
         }
     }
@@ -382,9 +450,23 @@ mod tests {
     #[tokio::test]
     async fn follower_receives_only_new_lines() {
         let (logs, agent) = (Logs::default(), AgentId::from_uuid(Uuid::from_u128(1)));
-        logs.write(agent, None, String::new(), "info", "before");
+        logs.write(
+            &"acme".parse().unwrap(),
+            agent,
+            None,
+            String::new(),
+            "info",
+            "before",
+        );
         let mut follower = logs.follow(agent);
-        logs.write(agent, None, String::new(), "warn", "after");
+        logs.write(
+            &"acme".parse().unwrap(),
+            agent,
+            None,
+            String::new(),
+            "warn",
+            "after",
+        );
         assert_eq!(follower.recv().await.unwrap().text, "after");
     }
 }

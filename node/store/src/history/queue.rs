@@ -1,21 +1,30 @@
 //! Queue of agents' log lines for the writer, and the number of records that are not on the disk.
 
-use std::sync::{
-    Mutex, PoisonError,
-    atomic::{AtomicBool, AtomicU64, Ordering},
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Mutex, PoisonError,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
 };
 
 use caxton_api::types::LogLine;
-use caxton_capabilities::AgentId;
+use caxton_capabilities::{AgentId, TenantId};
 
 /// Maximum number of waiting lines. Each program may write 20 lines per second by default.
 const LINES_MAX: usize = 4_096;
+/// Waiting lines that each tenant may have even when others have filled the queue: 640 a second.
+const TENANT_LINES_MIN: usize = 64;
+
+/// Lines by tenant, each in order.
+pub(super) type Lines = BTreeMap<TenantId, Vec<(AgentId, LogLine)>>;
 
 /// Log lines that wait for the writer. Adding one never blocks: a full queue drops and counts it.
 #[derive(Debug, Default)]
 pub struct Queue {
     open: AtomicBool,
-    lines: Mutex<Vec<(AgentId, LogLine)>>,
+    /// With their number.
+    lines: Mutex<(Lines, usize)>,
     hops_lost: AtomicU64,
     lines_lost: AtomicU64,
 }
@@ -32,21 +41,23 @@ impl Queue {
     }
 
     /// Adds a line of an agent's log.
-    pub(crate) fn line(&self, agent: AgentId, line: &LogLine) {
+    pub(crate) fn line(&self, tenant: &TenantId, agent: AgentId, line: &LogLine) {
         if !self.open.load(Ordering::Acquire) {
             return;
         }
-        let mut lines = self.lines.lock().unwrap_or_else(PoisonError::into_inner);
-        if lines.len() < LINES_MAX {
-            lines.push((agent, line.clone()));
+        let (lines, count) = &mut *self.lines.lock().unwrap_or_else(PoisonError::into_inner);
+        let own = lines.entry(tenant.clone()).or_default();
+        if *count < LINES_MAX || own.len() < TENANT_LINES_MIN {
+            own.push((agent, line.clone()));
+            *count += 1;
         } else {
             self.lines_lost.fetch_add(1, Ordering::Relaxed);
         }
     }
 
-    /// Removes and returns the waiting lines, in order.
-    pub(super) fn take(&self) -> Vec<(AgentId, LogLine)> {
-        std::mem::take(&mut *self.lines.lock().unwrap_or_else(PoisonError::into_inner))
+    /// Removes and returns the waiting lines.
+    pub(super) fn take(&self) -> Lines {
+        std::mem::take(&mut *self.lines.lock().unwrap_or_else(PoisonError::into_inner)).0
     }
 
     /// Counts hops and lines that were not written to the disk.
@@ -70,6 +81,7 @@ mod tests {
 
     #[test]
     fn full_queue_drops_and_counts_lines() {
+        let [bank, noisy]: [TenantId; 2] = ["bank", "noisy"].map(|name| name.parse().unwrap());
         let queue = Queue::default();
         let agent = AgentId::from_uuid(uuid::Uuid::from_u128(1));
         let line = LogLine {
@@ -82,14 +94,15 @@ mod tests {
             agent: None,
             entity: None,
         };
-        queue.line(agent, &line);
+        queue.line(&noisy, agent, &line);
         assert!(queue.take().is_empty(), "there is no writer");
         queue.open();
         for _ in 0..LINES_MAX + 7 {
-            queue.line(agent, &line);
+            queue.line(&noisy, agent, &line);
         }
+        queue.line(&bank, agent, &line);
         assert_eq!(queue.losses(), (0, 7));
-        assert_eq!(queue.take().len(), LINES_MAX);
+        assert!(queue.take().values().map(Vec::len).eq([1, LINES_MAX]));
         assert!(queue.take().is_empty());
     }
 }

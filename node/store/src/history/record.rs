@@ -147,6 +147,7 @@ pub(super) mod tests {
     /// The `number`th hop of a trace.
     pub(in crate::history) fn hop(trace: u128, number: u64) -> Hop {
         Hop {
+            tenant: None,
             trace: TraceId::from_u128(trace).unwrap(),
             message: MessageId::from_uuid(uuid::Uuid::from_u128(u128::from(number))),
             at_us: number,

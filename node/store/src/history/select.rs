@@ -217,10 +217,24 @@ mod tests {
         let logs = Logs::default();
         let [(one, _), (two, _)] = agents();
         for (at, level) in [("1", "debug"), ("3", "warn"), ("5", "node")] {
-            logs.write(one, None, at.to_owned(), level, &format!("one {at}"));
+            logs.write(
+                &"acme".parse().unwrap(),
+                one,
+                None,
+                at.to_owned(),
+                level,
+                &format!("one {at}"),
+            );
         }
         for (at, level) in [("2", "info"), ("3", "error"), ("4", "info")] {
-            logs.write(two, about(7), at.to_owned(), level, &format!("two {at}"));
+            logs.write(
+                &"acme".parse().unwrap(),
+                two,
+                about(7),
+                at.to_owned(),
+                level,
+                &format!("two {at}"),
+            );
         }
         logs
     }
@@ -300,7 +314,14 @@ mod tests {
     fn ids_are_found_by_their_start() {
         let logs = logs();
         let (one, _) = agents()[0].clone();
-        logs.write(one, about(8), "6".to_owned(), "info", "another message");
+        logs.write(
+            &"acme".parse().unwrap(),
+            one,
+            about(8),
+            "6".to_owned(),
+            "info",
+            "another message",
+        );
         let ids = |start: &str| {
             let found = logs.ids(&agents(), |line| line.message.as_deref(), start, 10);
             found.len()

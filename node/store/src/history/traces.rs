@@ -1,11 +1,11 @@
-//! The last hops of this node's messages, in a ring of bounded size.
+//! The last hops of this node's messages, in a ring of bounded size in which each tenant has a share.
 //!
 //! Decision: in memory, and without an index. Each request records five hops, so recording is only a short lock and a
 //! copy. A query searches the ring, which takes about 20 µs at the default size. The writer of the history copies hops
 //! from the ring ([`TraceRing::since`]), and restores them at the next start; recording never waits for a disk.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque},
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
@@ -14,6 +14,11 @@ use caxton_actors::{
     ports::Hops,
 };
 use caxton_capabilities::{MessageId, TraceId};
+
+use super::{
+    Deletions, Erased,
+    shares::{ShareOf, Shares},
+};
 
 /// Parts of the ring with their own locks. All hops of a trace are in the same part.
 const SHARDS: usize = 16;
@@ -40,10 +45,7 @@ struct Part(Mutex<Shard>);
 /// The content of a part.
 #[derive(Debug, Default)]
 struct Shard {
-    /// In the order of recording, the oldest first.
-    hops: VecDeque<Hop>,
-    /// Number of hops ever recorded here.
-    recorded: u64,
+    hops: Shares,
     counts: Counts,
 }
 
@@ -91,6 +93,7 @@ pub struct TraceRing {
     shards: Vec<Part>,
     per_shard_max: usize,
     content_bytes_max: usize,
+    deletions: Deletions,
 }
 
 impl TraceRing {
@@ -100,6 +103,7 @@ impl TraceRing {
             shards: (0..SHARDS).map(|_| Part::default()).collect(),
             per_shard_max: hops_max.div_ceil(SHARDS),
             content_bytes_max: 0,
+            deletions: Deletions::default(),
         }
     }
 
@@ -127,18 +131,19 @@ impl TraceRing {
         self.counts().refused
     }
 
-    /// The hops of a trace in the order of recording, and whether earlier ones were deleted: a hop refers to a message
+    /// The hops of a trace in the order of their times, and whether earlier ones were deleted: a hop refers to a message
     /// whose first hop is not in the ring.
     pub fn hops(&self, trace: TraceId) -> (Vec<Hop>, bool) {
         let Some(shard) = self.shard(trace) else {
             return (Vec::new(), false);
         };
-        let hops: Vec<Hop> = locked(shard)
+        let mut hops: Vec<Hop> = locked(shard)
             .hops
             .iter()
             .filter(|hop| hop.trace == trace)
             .cloned()
             .collect();
+        hops.sort_by_key(|hop| hop.at_us);
         // Actors record concurrently, so a message may be started before its acceptance is recorded.
         let begun: HashSet<MessageId> = hops
             .iter()
@@ -160,8 +165,9 @@ impl TraceRing {
     pub fn recent(&self, limit: usize) -> Vec<TraceId> {
         let mut started: HashMap<TraceId, u64> = HashMap::new();
         for shard in &self.shards {
-            for hop in &locked(shard).hops {
-                started.entry(hop.trace).or_insert(hop.at_us);
+            for hop in locked(shard).hops.iter() {
+                let first = started.entry(hop.trace).or_insert(hop.at_us);
+                *first = hop.at_us.min(*first);
             }
         }
         let mut all: Vec<(u64, TraceId)> =
@@ -175,16 +181,18 @@ impl TraceRing {
 
     /// Copies of all hops, one part of the ring after the other. All hops of a trace are in one part, in order.
     pub fn parts(&self) -> impl Iterator<Item = Vec<Hop>> {
-        self.shards
-            .iter()
-            .map(|shard| locked(shard).hops.iter().cloned().collect())
+        self.shards.iter().map(|shard| {
+            let mut hops: Vec<Hop> = locked(shard).hops.iter().cloned().collect();
+            hops.sort_by_key(|hop| hop.at_us);
+            hops
+        })
     }
 
     /// Finds a trace by its id, by the id of a message or conversation in it, or by a unique prefix of these.
     pub fn find(&self, text: &str) -> Find {
         let mut found: BTreeMap<String, TraceId> = BTreeMap::new();
         for shard in &self.shards {
-            for hop in &locked(shard).hops {
+            for hop in locked(shard).hops.iter() {
                 if let Some(name) = named(hop, text) {
                     found.insert(name, hop.trace);
                 }
@@ -199,28 +207,48 @@ impl TraceRing {
         }
     }
 
-    /// Copies hops recorded since `cursor`, with those of a trace in order: at most the newest `part_max` of each part
-    /// of the ring. Also returns how many were skipped.
+    /// Copies hops recorded since `cursor`, with those of a message in order: at most the newest `part_max` of each tenant in each
+    /// part of the ring. Also returns how many were skipped.
     pub fn since(&self, cursor: &mut Cursor, part_max: usize) -> (Vec<Hop>, u64) {
-        let (mut copied, mut passed) = (Vec::new(), 0);
+        let (shares, skipped) = self.shares_since(cursor, part_max);
+        (shares.into_values().flatten().collect(), skipped)
+    }
+
+    /// The same by tenant.
+    pub(super) fn shares_since(
+        &self,
+        cursor: &mut Cursor,
+        part_max: usize,
+    ) -> (BTreeMap<ShareOf, Vec<Hop>>, u64) {
+        let (mut copied, mut skipped) = (BTreeMap::<_, Vec<Hop>>::new(), 0);
         for (shard, read) in self.shards.iter().zip(&mut cursor.0) {
-            let shard = locked(shard);
-            let new = shard.recorded.saturating_sub(*read);
-            let copies = usize::try_from(new).unwrap_or(usize::MAX);
-            let copies = copies.min(part_max).min(shard.hops.len());
-            *read = shard.recorded;
-            copied.extend(shard.hops.iter().skip(shard.hops.len() - copies).cloned());
-            passed += new.saturating_sub(u64::try_from(copies).unwrap_or(u64::MAX));
+            let (shares, more) = locked(shard).hops.since(read, part_max);
+            for (tenant, hops) in shares {
+                copied.entry(tenant).or_default().extend(hops);
+            }
+            skipped += more;
         }
-        (copied, passed)
+        (copied, skipped)
+    }
+
+    /// The deletions whose contents are not erased yet.
+    pub const fn deletions(&self) -> &Deletions {
+        &self.deletions
+    }
+
+    /// Erases hops and their contents in memory. Recording waits meanwhile, in one part at a time.
+    pub fn apply(&self, erased: &Erased) {
+        for shard in &self.shards {
+            locked(shard).hops.erase(erased);
+        }
     }
 
     /// Adds a hop of an earlier process.
-    pub(crate) fn restore(&self, hop: Hop) {
-        self.add(hop, Counts::default());
+    pub(super) fn restore(&self, tenant: ShareOf, hop: Hop) {
+        self.add(tenant, hop, Counts::default());
     }
 
-    fn add(&self, hop: Hop, counts: Counts) {
+    fn add(&self, tenant: ShareOf, hop: Hop, counts: Counts) {
         let Some(shard) = self.shard(hop.trace) else {
             return;
         };
@@ -229,15 +257,9 @@ impl TraceRing {
         if self.per_shard_max == 0 {
             return;
         }
-        let oldest = if shard.hops.len() >= self.per_shard_max {
-            shard.hops.pop_front()
-        } else {
-            None
-        };
-        shard.hops.push_back(hop);
-        shard.recorded += 1;
+        let replaced = shard.hops.push(tenant, hop, self.per_shard_max);
         drop(shard);
-        drop(oldest); // Frees its strings without the lock.
+        drop(replaced); // Frees its strings without the lock.
     }
 
     fn counts(&self) -> Counts {
@@ -255,9 +277,9 @@ impl TraceRing {
 }
 
 impl Hops for TraceRing {
-    fn record(&self, hop: Hop) {
+    fn record(&self, mut hop: Hop) {
         let counts = Counts::of(&hop.step);
-        self.add(hop, counts);
+        self.add(hop.tenant.take(), hop, counts);
     }
 
     fn content_bytes_max(&self) -> usize {
@@ -297,6 +319,7 @@ mod tests {
 
     fn hop(trace: u128, message: u128, at_us: u64) -> Hop {
         Hop {
+            tenant: None,
             trace: TraceId::from_u128(trace).unwrap(),
             message: MessageId::from_uuid(Uuid::from_u128(message)),
             at_us,

@@ -242,6 +242,7 @@ mod tests {
 
     fn hop(number: usize, step: Step) -> Hop {
         Hop {
+            tenant: None,
             trace: TraceId::from_u128(1).unwrap(),
             message: format!("msg_{number:026}").parse().unwrap(),
             at_us: 5,
