@@ -678,8 +678,9 @@ keys:
 
 # Connections of agents to HTTP servers, models and tools.
 egress:
-  # Loopback, private and link-local addresses that agents may connect to, such as `127.0.0.1:11434`, `10.1.2.3` or
-  # `10.1.0.0/16`. A cloud's metadata service must be listed by its own address.
+  # Loopback, private and link-local addresses that agents may connect to, each for one tenant or for all, such as
+  # `127.0.0.1:11434@acme`, `10.1.2.3@acme` or `10.1.0.0/16@*`. An address without `@` is for the tenant `default`, and
+  # on a development node for all. A cloud's metadata service must be listed by its own address.
   #allow_private:
 
   # Name servers, such as `10.0.0.2:53`. Without them those of /etc/resolv.conf.
@@ -712,10 +713,11 @@ workers:
   #memory_bytes_max: 4GiB
 
 trace:
-  # Steps of messages that are kept for `caxton message trace`, 0 to 16777216. The oldest is deleted first.
+  # Steps of messages that are kept for `caxton message trace`, 0 to 16777216. A tenant that has more than an equal
+  # share loses its oldest ones first.
   #hops_max: 65536
 
-  # Disk space for these steps, 0B to 64GiB; when it is full, the oldest eighth is deleted. They are loaded at start.
+  # Disk space for these steps, 0B to 64GiB; tenants share it in the same way. They are loaded at start.
   # With 0B they are kept only in memory.
   #disk_bytes_max: 16MiB
 
