@@ -199,7 +199,8 @@ impl Actor for AgentActor {
 fn restore_conversations(arguments: &AgentArguments, core: &mut Core) -> Result<(), LedgerError> {
     let ledger = arguments.port.home.ledger();
     let id = arguments.port.id;
-    for key in ledger.kv_keys(id, KEPT_UNDER, None, arguments.conversations_max)? {
+    let most = crate::conversation::Conversations::capacity(arguments.conversations_max);
+    for key in ledger.kv_keys(id, KEPT_UNDER, None, most)? {
         if let Some(value) = ledger.kv_get(id, &key)? {
             core.restore(&key, &value);
         }

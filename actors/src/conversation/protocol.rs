@@ -141,16 +141,30 @@ pub struct Illegal {
     pub protocol: Protocol,
     /// The state of the conversation.
     pub state: State,
-    /// Whether it answers a message whose deadline has ended the conversation.
-    pub is_late: bool,
+    /// Why it is illegal.
+    pub cause: Cause,
+}
+
+/// Why an act is illegal.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Cause {
+    /// The protocol does not allow it in this state.
+    State,
+    /// It answers a message whose deadline has ended the conversation.
+    Late,
+    /// It has a deadline, and its sender already waits for so many.
+    Deadlines(usize),
 }
 
 impl Illegal {
     fn cause(&self) -> String {
-        if self.is_late {
-            return "after the reply-by of the message that it answers".to_owned();
-        }
         let (state, protocol) = (self.state.as_str(), self.protocol);
-        format!("in state `{state}` of protocol `{protocol}`")
+        match self.cause {
+            Cause::State => format!("in state `{state}` of protocol `{protocol}`"),
+            Cause::Late => "after the reply-by of the message that it answers".to_owned(),
+            Cause::Deadlines(open) => format!(
+                "while its sender waits for {open} other answers with a reply-by (64 times messages.conversation_max)"
+            ),
+        }
     }
 }

@@ -1,4 +1,5 @@
-//! The open conversations of one agent. Enforces their protocols. Bounded: the oldest conversation is evicted.
+//! The open conversations of one agent. Enforces their protocols. Bounded: the oldest conversation is evicted, unless the
+//! agent waits for its deadline. Those end by themselves, and further ones are refused.
 
 use std::{
     collections::{BTreeSet, HashMap, HashSet, VecDeque},
@@ -10,7 +11,7 @@ use caxton_capabilities::{ConversationId, Principal};
 use super::{
     awaited::{Awaited, ByTime, Overdue},
     kept,
-    protocol::{Illegal, Role, State, begins, next},
+    protocol::{Cause, Illegal, Role, State, begins, next},
 };
 use crate::envelope::{Performative, Protocol};
 
@@ -39,6 +40,8 @@ pub(super) mod fuzz;
 
 /// Missed deadlines that are remembered.
 const GIVEN_UP_MAX: usize = 256;
+/// For each conversation that can be evicted, the table holds so many with a deadline of its owner.
+const WATCHED_PER_OPEN: usize = 64;
 /// How much earlier than here a deadline can pass for a peer on another node, in milliseconds: its message was on its way.
 const TRANSIT_MS: u64 = 1_000;
 
@@ -65,12 +68,14 @@ impl Open {
     }
 }
 
-/// An agent's open conversations, by conversation and peer. If the table is full, the oldest is evicted.
+/// An agent's open conversations, by conversation and peer.
 #[derive(Clone, Debug)]
 pub struct Conversations {
     declared: Vec<Protocol>,
     open: HashMap<Key, Open>,
-    /// Keys in the order in which they were opened; stale entries are skipped.
+    /// The number of those with a deadline of the owner.
+    watched: usize,
+    /// The keys of the others, in the order in which they were opened or answered; stale entries are skipped.
     age: VecDeque<(u64, Key)>,
     next_order: u64,
     open_max: usize,
@@ -89,6 +94,7 @@ impl Conversations {
         Self {
             declared,
             open: HashMap::new(),
+            watched: 0,
             age: VecDeque::new(),
             next_order: 0,
             open_max: open_max.max(1),
@@ -96,6 +102,11 @@ impl Conversations {
             by_time: ByTime::default(),
             given_up: VecDeque::new(),
         }
+    }
+
+    /// The most conversations that a table for `open_max` holds.
+    pub(crate) const fn capacity(open_max: usize) -> usize {
+        open_max.saturating_mul(WATCHED_PER_OPEN + 1)
     }
 
     /// The changes to write to the agent's store, so that the table survives a restart.
@@ -240,7 +251,7 @@ impl Conversations {
                 act: act.performative,
                 protocol: late.protocol,
                 state: State::Start,
-                is_late: true,
+                cause: Cause::Late,
             }),
             Some(_) | None => Ok(()),
         }
@@ -301,6 +312,7 @@ impl Conversations {
         let Some(entry) = self.open.remove(key) else {
             return;
         };
+        self.watched -= usize::from(entry.own_deadline().is_some());
         if let Some(awaited) = entry.awaited {
             self.by_time.remove(awaited.by_ms, key);
         }
@@ -336,13 +348,27 @@ impl Conversations {
             act: act.performative,
             protocol,
             state,
-            is_late: false,
+            cause: Cause::State,
         };
         match next(protocol, state, role, act.performative).ok_or(illegal)? {
             State::Start => self.close(&key),
             state => {
                 let awaited = act.awaited.filter(|_| state.turn() == role.other());
-                let kept = self.open.get(&key).is_some_and(|open| open.kept);
+                let before = self.open.get(&key);
+                let is_full = self.watched >= self.open_max.saturating_mul(WATCHED_PER_OPEN);
+                if by_owner
+                    && awaited.is_some()
+                    && is_full
+                    && before.is_none_or(|open| open.own_deadline().is_none())
+                {
+                    return Err(Illegal {
+                        act: act.performative,
+                        protocol,
+                        state,
+                        cause: Cause::Deadlines(self.watched),
+                    });
+                }
+                let kept = before.is_some_and(|open| open.kept);
                 // A deadline must be reported even after a restart. And the store must be updated with each
                 // change, or it would report deadlines that are over.
                 if act.durable || (by_owner && awaited.is_some()) || kept {
@@ -390,50 +416,47 @@ impl Conversations {
         answers.map(|protocol| (protocol, State::Start, owner))
     }
 
-    /// Adds or updates a conversation. An update keeps its age and whether it is stored.
-    fn keep(&mut self, key: Key, new: Open) {
-        if let Some(open) = self.open.get_mut(&key) {
-            if let Some(before) = open.awaited {
-                self.by_time.remove(before.by_ms, &key);
+    /// Adds or updates a conversation. An update keeps whether it is stored, and its age unless it gains or loses a deadline.
+    fn keep(&mut self, key: Key, mut new: Open) {
+        let before = self.open.remove(&key);
+        if let Some(before) = &before {
+            self.watched -= usize::from(before.own_deadline().is_some());
+            if let Some(awaited) = before.awaited {
+                self.by_time.remove(awaited.by_ms, &key);
             }
-            if let Some(awaited) = new.own_deadline() {
-                self.by_time.add(awaited.by_ms, key);
-            }
-            (open.state, open.label, open.awaited) = (new.state, new.label, new.awaited);
-            return;
+            new.kept = before.kept;
         }
-        let order = self.next_order;
+        let aging = before.filter(|before| before.own_deadline().is_none());
+        new.order = self.next_order;
         self.next_order += 1;
-        self.make_room();
-        self.age.push_back((order, key.clone()));
-        if let Some(awaited) = new.own_deadline() {
-            self.by_time.add(awaited.by_ms, key.clone());
+        match (new.own_deadline(), aging) {
+            (Some(awaited), _) => {
+                self.watched += 1;
+                self.by_time.add(awaited.by_ms, key.clone());
+            }
+            (None, Some(before)) => new.order = before.order,
+            (None, None) => {
+                self.make_room();
+                self.age.push_back((new.order, key.clone()));
+            }
         }
-        self.open.insert(key, Open { order, ..new });
+        self.open.insert(key, new);
     }
 
     fn make_room(&mut self) {
-        // Stale entries of closed conversations are dropped as they surface, so both stay bounded.
-        while self.open.len() >= self.open_max || self.age.len() >= self.open_max * 2 {
-            let Some((order, key)) = self.age.pop_front() else {
-                return;
-            };
-            let current = self.open.get(&key).is_some_and(|open| open.order == order);
-            if current {
-                if self.open.len() >= self.open_max {
-                    self.close(&key);
-                } else {
-                    self.age.push_back((order, key));
-                    self.compact();
-                }
+        let is_current = |open: &HashMap<Key, Open>, (order, key): &(u64, Key)| {
+            open.get(key).is_some_and(|open| open.order == *order)
+        };
+        while self.open.len() - self.watched >= self.open_max
+            && let Some(oldest) = self.age.pop_front()
+        {
+            if is_current(&self.open, &oldest) {
+                self.close(&oldest.1);
             }
         }
-    }
-
-    fn compact(&mut self) {
-        let open = &self.open;
-        self.age
-            .retain(|(order, key)| open.get(key).is_some_and(|entry| entry.order == *order));
+        if self.age.len() >= self.open_max * 2 {
+            self.age.retain(|entry| is_current(&self.open, entry));
+        }
     }
 }
 

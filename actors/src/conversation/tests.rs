@@ -265,6 +265,40 @@ fn reply_by_of_a_message_without_answer_starts_no_wait() {
     assert_eq!(talk.table.next_due(), None);
 }
 
+#[test]
+fn deadline_is_reported_however_many_conversations_follow() {
+    let Talk {
+        mut table,
+        peer,
+        label,
+    } = Talk::new(&[Protocol::Request]);
+    let request = |number, awaited| Act {
+        conversation: conversation(number),
+        peer: &peer,
+        protocol: None,
+        performative: Performative::Request,
+        label: &label,
+        durable: true,
+        awaited,
+    };
+    for number in 0..256 {
+        table.sent(request(number, Some(wait(7)))).unwrap();
+        table.sent(request(1_000 + number, None)).unwrap();
+        table
+            .received(request(2_000 + number, Some(wait(7))))
+            .unwrap();
+    }
+    let refused = table.sent(request(256, Some(wait(7)))).unwrap_err();
+    assert_eq!(refused.cause, Cause::Deadlines(256));
+    assert_eq!(table.open(), Conversations::capacity(4));
+    for _ in 0..256 {
+        let overdue = table.overdue(u64::MAX).unwrap();
+        assert!(table.give_up(&overdue));
+    }
+    assert_eq!((table.open(), table.next_due()), (4, None));
+    table.sent(request(256, Some(wait(7)))).unwrap();
+}
+
 proptest! {
     #[test]
     fn conversation_table_is_bounded(acts in prop::collection::vec((0_u128..40, any::<bool>(), 0_usize..13), 0..400)) {
@@ -275,7 +309,7 @@ proptest! {
             let act = Act { conversation: conversation(number), peer: &peer, protocol: None, performative: Performative::ALL[act], label: &label, durable: true, awaited: Some(wait(7)) };
             let _ = if by_owner { table.sent(act) } else { table.received(act) };
             let (open, age, by_time) = table.sizes();
-            prop_assert!(open <= 8 && age <= 17 && by_time <= open);
+            prop_assert!(open - by_time <= 8 && age <= 17);
         }
     }
 
