@@ -376,6 +376,7 @@ messages:
   #backoff_max: 10s
 
   # Open conversations of one agent under its protocols, 1 to 1000000. A further one closes the oldest.
+  # Those in which the agent waits with a deadline are never closed: it can have 64 times as many, and no more.
   #conversation_max: 1024
 
 agents:
@@ -530,15 +531,8 @@ store:
   # Size of one agent's keys and values on disk, 64KiB to 64GiB.
   #kv_bytes_max_per_agent: 256MiB
 
-  # Undeliverable messages that are kept, 0 to 10000000. The oldest is deleted first.
-  #dead_letters_max: 10000
-
   # How long idempotency keys and other message ids are remembered, so that duplicates are not delivered, 1m to 30d.
   #dedupe_window: 24h
-
-  # Disk space for the idempotency keys of one partition, or of the pinned agents, at 320 bytes each: 64KiB to 16TiB.
-  # Beyond it new keys are refused. `auto` holds 1,000 a second for the window: 26GiB for a day.
-  #idempotency_bytes_max: auto
 
 # Scheduled backups, which the node that leads takes (docs/operating/backup.md). Give all nodes the same settings.
 backup:

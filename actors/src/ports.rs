@@ -8,6 +8,7 @@ mod ledger;
 mod partitions;
 mod programs;
 pub mod remote;
+mod storage;
 
 pub use remote::RemoteAgents;
 
@@ -34,6 +35,7 @@ pub use programs::{
     Authorship, Call, CallFailure, CallResult, Delivered, Instance, InstanceSlot, ProgramFailure,
     Programs, Progress, Reaction, Rest, StartOrder, Usage,
 };
+pub use storage::{QueueSize, StoredBytes, TenantStorage};
 
 use crate::envelope::{Envelope, Hop};
 

@@ -386,6 +386,13 @@ impl Node {
             .transpose()
             .map_err(|error| StartNodeError::Load(error.to_string()))?;
 
+        if partitions.is_none() {
+            // A node without a cluster has outboxes too, for messages to busy agents.
+            let gateway = tree.gateway.clone();
+            let outboxes = async move { gateway.run_outboxes(gateway.node_home()).await };
+            tasks.spawn(stop.clone().run_until_cancelled_owned(outboxes));
+        }
+
         let backups = schedule
             .zip(partitions.clone())
             .map(|(schedule, partitions)| {

@@ -259,14 +259,10 @@ pub(crate) fn history(
     Ok(History::open(folder, bounds, queue, traces, logs, &agents)?)
 }
 
-const _: () = assert!(caxton_config::Store::KEY_DISK_BYTES == caxton_store::KEY_DISK_BYTES);
-
 pub(crate) fn store_options(config: &Config) -> Options {
     Options {
         kv_bytes_max: config.store.kv_bytes_max_per_agent,
-        dead_letters_max: config.store.dead_letters_max,
         tombstone_window: config.store.dedupe_window,
-        key_bytes_max: config.store.idempotency_bytes(),
         cache_bytes: config.store.cache_bytes,
         ..Options::default()
     }

@@ -12,7 +12,7 @@ use super::{
     commits::Commits,
     core::Job,
     entity::take_deletion,
-    journal::{Journal, is_of_journal},
+    journal::Journal,
     release::{Reacted, not_durable, refused_message},
     run_end::Ending,
     subscriptions,
@@ -70,7 +70,8 @@ impl AgentState {
             }
             // The node has admitted the message when the program sent it, and has changed since.
             if let Err((envelope, refusal)) = &result
-                && gateway.is_passing(&port.home, envelope, refusal)
+                && (gateway.is_passing(&port.home, envelope, refusal)
+                    || matches!(refusal, Refusal::NotDurable(error) if error.is_outage()))
             {
                 let fault = ProgramFailure::unavailable(refusal.to_string());
                 drop(drafts);
@@ -101,6 +102,7 @@ impl AgentState {
                 }
             }
         }
+        self.arguments.port.note_sent(&prepared);
         let timeout = self.timeout_answer(&job, &prepared);
         let mut answers: Vec<_> = (unsent.iter())
             .filter_map(|message| self.refusal_of(message))
@@ -221,13 +223,14 @@ impl AgentState {
         self.change_timers(&job.envelope, timers, writes)
     }
 
-    /// The dead letter of a refused durable message, if the reaction that sent it must not simply lose it: a limit of its receiver has
-    /// refused it, or it is the copy of a publication, whose publisher receives no answer.
+    /// The dead letter of a durable message that was refused at the commit of its reaction, as it would get one in an outbox. A lack of
+    /// room is never the reason: then the message waits.
     fn dead_letter_of(&self, envelope: &Arc<Envelope>, refusal: &Refusal) -> Option<DeadLetter> {
+        // The publisher of a copy receives no answer.
         let is_copy = envelope.topic().is_some();
         let is_kept = match refusal {
-            Refusal::Busy { .. } => true,
-            // SECURITY: a replay asks the policies and revocations again, but not the token.
+            // SECURITY: a replay asks the policies and revocations again, but not the token. And a sender without authority must not
+            // place its content among the dead letters of another tenant.
             Refusal::Denied(denied) => {
                 is_copy
                     && matches!(
@@ -238,7 +241,9 @@ impl AgentState {
             Refusal::NotAccepted { .. } | Refusal::Unsigned(_) | Refusal::TooLarge { .. } => {
                 is_copy
             }
-            _ => false,
+            // A publication is only for those who are there to receive it.
+            Refusal::UnknownReceiver(_) | Refusal::NoEntities(_) => !is_copy,
+            _ => true,
         };
         if !is_kept || envelope.delivery != Delivery::AtLeastOnce {
             return None;
@@ -304,17 +309,7 @@ impl AgentState {
         self.close(job, &mark, TimerChanges::new(), &mut writes)?;
         let run = self.end_run(job, ending, answer.map(FinalAnswer::envelope), &mut writes)?;
         let settlement = self.settlement(mark, writes, outgoing, replies, Vec::new());
-        let copy = settlement.as_ref().filter(|_| self.has_journal).cloned();
-        match (self.write_if_any(settlement).await, copy) {
-            // The journal has filled the storage, and is given up: otherwise the message would be repeated without end.
-            (Err(LedgerError::Quota { .. }), Some(mut settlement)) => {
-                let writes = &mut settlement.writes;
-                writes.retain(|key, value| value.is_none() || !is_of_journal(key));
-                Journal(self.arguments.port.own_keys()).forget_failed(job.envelope.id, writes)?;
-                self.write(settlement).await?
-            }
-            (written, _) => written?,
-        };
+        self.write_if_any(settlement).await?;
         if let Some(run) = run {
             run.report(&self.arguments.gateway);
         }

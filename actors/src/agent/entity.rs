@@ -13,8 +13,9 @@ use tokio::time::{Instant, sleep};
 use super::{
     actor::{AgentArguments, AgentState},
     core::Job,
-    held::{held, may_keep},
+    held::held,
     order::PAGE,
+    room::may_keep,
     run::Role,
     trial::Trial,
 };
@@ -235,7 +236,7 @@ impl AgentState {
             writes = trial.migrate(from, to) => writes?,
             () = held(arguments, number) => return Err(ProgramFailure::unavailable("the migration was interrupted".to_owned())),
         };
-        may_keep(gateway, &port.address.tenant, &writes, 0)?;
+        may_keep(gateway, &port.address.tenant, &writes)?;
         let settlement = with_event(
             port.settlement(Mark::None, writes),
             EntityEvent::Reacted(to),

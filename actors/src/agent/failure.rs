@@ -127,9 +127,11 @@ impl AgentState {
                     return self.give_up(&job, &fault, None).await;
                 }
 
-                // The sender of a webhook repeats it with the same id, and gets this answer again: only a replay handles it. A run
-                // keeps its journal for the replay.
-                if envelope.is_hook() || self.attempted.is_some() {
+                // Only an agent is sure to receive the answer: a client may have stopped waiting, and the sender of a webhook gets the
+                // same answer again. A run keeps its journal for the replay.
+                let may_be_unheard = job.sequence.is_some()
+                    && answer.as_ref().and_then(FinalAnswer::outgoing).is_none();
+                if may_be_unheard || envelope.is_hook() || self.attempted.is_some() {
                     self.give_up(&job, &fault, answer.as_ref()).await?;
                 } else {
                     self.end(&job, Mark::Done(envelope.id), answer.as_ref())

@@ -3,19 +3,14 @@
 
 use std::{sync::Arc, time::Duration};
 
-use caxton_capabilities::{Quota, Reason, TenantId, Trust};
+use caxton_capabilities::{Quota, Reason, Trust};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     actor::{AgentArguments, AgentState},
     core::Job,
 };
-use crate::{
-    envelope::Step,
-    gateway::Gateway,
-    own_keys::Writes,
-    ports::{Desired, LedgerError, ProgramFailure},
-};
+use crate::{envelope::Step, ports::Desired};
 
 /// How long a reaction may delay the handover of its partition. Then it is discarded, and the next leader repeats it.
 const HANDOVER_GRACE: Duration = Duration::from_millis(10);
@@ -108,48 +103,6 @@ impl AgentState {
         let permitted = gateway.still_permits(&job.envelope);
         permitted.map_err(|denied| denied.to_string())
     }
-}
-
-/// Checks that `writes` and so many bytes of timers and records fit into the tenant's storage quota.
-pub(crate) fn may_keep(
-    gateway: &Gateway,
-    tenant: &TenantId,
-    writes: &Writes,
-    other_bytes: usize,
-) -> Result<(), ProgramFailure> {
-    if writes.is_empty() && other_bytes == 0 {
-        return Ok(());
-    }
-    let Some(most) = gateway
-        .parts()
-        .trust
-        .now()
-        .snapshot()
-        .quota(tenant)
-        .storage_bytes
-    else {
-        return Ok(());
-    };
-    let more = writes
-        .iter()
-        .filter_map(|(key, value)| Some(key.len() + value.as_ref()?.len()));
-    let more = u64::try_from(more.sum::<usize>() + other_bytes).unwrap_or(u64::MAX);
-    if more == 0 {
-        return Ok(());
-    }
-    let ports = gateway.routes().units();
-    let own = ports.iter().filter(|port| port.address.tenant == *tenant);
-    let kept = own.map(|port| match port.home.ledger().kept_bytes(port.id) {
-        Err(LedgerError::Deposed) => 0,
-        kept => kept.unwrap_or(u64::MAX),
-    });
-    if kept.fold(more, u64::saturating_add) <= most {
-        return Ok(());
-    }
-    let reason = format!(
-        "storage quota of tenant `{tenant}` reached: {most} bytes; delete keys or entities, or raise it: caxton tenant quota {tenant}"
-    );
-    Err(ProgramFailure::lasting("quota", reason))
 }
 
 /// Waits until version `number` of the program must no longer run on this node.

@@ -42,12 +42,8 @@ pub(super) const JOURNAL_FULL: &str = "journal-full";
 const ENTRIES: &str = "\u{1}ask/";
 /// Stands for the number in the name of a run's call, whose order its journal has.
 const OF_RUN: &str = "/task/";
-/// The dead letters that have entries, by time.
+/// Earlier releases have a key with this prefix, a time and the message, for each dead letter with entries.
 const DEAD_LETTERED: &str = "\u{1}buried/";
-/// Dead letters of one agent whose entries are kept.
-const DEAD_LETTERED_MAX: usize = 1_000;
-/// The size of the runs among them, besides the latest: a quarter of an agent's default storage.
-const DEAD_LETTERED_BYTES_MAX: usize = 64 << 20;
 
 /// One call.
 #[derive(Debug, Serialize, Deserialize)]
@@ -215,11 +211,6 @@ pub(crate) fn awaits_reply(keys: OwnKeys<'_>, call: &str) -> Result<bool, Ledger
     Ok(Journal(keys)
         .entry(call)?
         .is_some_and(|entry| matches!(entry.outcome, Outcome::Sent)))
-}
-
-/// Whether a key belongs to a journal.
-pub(super) fn is_of_journal(key: &str) -> bool {
-    key.starts_with(ENTRIES) || key.starts_with(DEAD_LETTERED)
 }
 
 /// Whether a key has an [`Entry`], and is neither a mark nor a row of a run.
@@ -433,10 +424,7 @@ impl Journal<'_> {
         if !self.has_calls(handled)? {
             return Ok(());
         }
-        let (name, keys) = (
-            handled.to_string(),
-            self.0.list(DEAD_LETTERED, DEAD_LETTERED_MAX)?,
-        );
+        let (name, keys) = (handled.to_string(), self.0.list(DEAD_LETTERED, usize::MAX)?);
         writes.extend(
             keys.into_iter()
                 .filter(|key| key.ends_with(&name))
@@ -445,7 +433,7 @@ impl Journal<'_> {
         self.forget(handled, writes)
     }
 
-    /// Keeps the entries of a dead letter, and deletes those of the oldest ones if there are too many.
+    /// Marks the entries of a dead letter, which stay as long as it does.
     pub(super) fn dead_letter(
         &self,
         letter: &DeadLetter,
@@ -454,33 +442,8 @@ impl Journal<'_> {
         if !self.has_calls(letter.envelope.id)? {
             return Ok(());
         }
-        let handled = letter.envelope.id.to_string();
-        let (mut count, mut bytes) = (1, 0);
-        for key in self
-            .0
-            .list(DEAD_LETTERED, DEAD_LETTERED_MAX)?
-            .into_iter()
-            .rev()
-        {
-            let other = key.rsplit('/').next().unwrap_or_default();
-            if other != handled {
-                // The row is empty in Caxton 0.1.
-                let row = self
-                    .0
-                    .ledger
-                    .kv_get(self.0.agent, &key)?
-                    .unwrap_or_default();
-                let size: usize = postcard::from_bytes(&row).unwrap_or_default();
-                (count, bytes) = (count + 1, bytes + size);
-                if count <= DEAD_LETTERED_MAX && bytes <= DEAD_LETTERED_BYTES_MAX {
-                    continue;
-                }
-                self.forget(other, writes)?;
-            }
-            writes.insert(key, None);
-        }
         let mut rows = Rows::new(letter.envelope.id, letter.envelope.trace.trace);
-        let size: usize = rows.load(self.0)?.iter().map(core::Entry::bytes).sum();
+        rows.load(self.0)?;
         if !rows.is_empty() {
             rows.append(
                 &[core::Entry::Failed {
@@ -489,10 +452,6 @@ impl Journal<'_> {
                 writes,
             );
         }
-        writes.insert(
-            format!("{DEAD_LETTERED}{:016x}/{handled}", letter.at_ms),
-            encoded(&size),
-        );
         if letter.kind == DIVERGED {
             writes.insert(
                 mark_key(letter.envelope.id),

@@ -139,8 +139,10 @@ impl AgentState {
         let missed = port.missed.last();
         if missed <= reading.arrived {
             if !self.core.has_parked() && !self.core.is_blocked {
-                port.backlog.clear();
                 port.offline.clear();
+                if port.mailbox.queued() <= 1 {
+                    port.pressure.set_called(false);
+                }
             }
         } else if reading.reminded <= reading.arrived && self.suspended.is_none() {
             reading.reminded = missed;

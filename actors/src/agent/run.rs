@@ -9,8 +9,8 @@ use super::{
     actor::AgentState,
     attempt::{Attempt, without_instance},
     core::Job,
-    held::may_keep,
     journal::{DIVERGED, JOURNAL_FULL, Journal, diverged},
+    room::StorageVerdict,
 };
 use crate::{
     envelope::{Budget, Performative, Step},
@@ -75,6 +75,14 @@ impl AgentState {
         }
         if self.core.is_blocked {
             return Box::pin(self.pass_over(&job)).await;
+        }
+        if self.arguments.port.ahead_of().is_some() {
+            // Its receivers may need these bytes of their tenant.
+            job.bytes = None;
+            if !Box::pin(self.wait_for_receivers(&job)).await {
+                self.leave_begun(job);
+                return Ok(());
+            }
         }
         let mut kept_lock = None;
         let (delivered, _lock) = loop {
@@ -173,6 +181,24 @@ impl AgentState {
                         job.canary_failed(fault);
                     }
                     self.count_usage(delivered.usage);
+                    if let Ok(reaction) = &delivered.result {
+                        match self.check_storage(&job, reaction)? {
+                            StorageVerdict::Commit => {}
+                            StorageVerdict::Fail(fault) => {
+                                self.report_discarded(&job, &fault);
+                                delivered.result = Err(fault);
+                            }
+                            StorageVerdict::Wait(growth, limit) => {
+                                // An operator must be able to delete keys meanwhile.
+                                drop((delivered, lock));
+                                if Box::pin(self.wait_for_storage(&job, growth, limit)).await {
+                                    continue;
+                                }
+                                self.leave_begun(job);
+                                return Ok(());
+                            }
+                        }
+                    }
                     // The effects of its calls stand. Another message or a migration could change the keys from which it has made its
                     // requests.
                     let retry = (delivered.result.as_ref().err())
@@ -206,35 +232,18 @@ impl AgentState {
                 }
             }
         };
-        let (usage, port) = (delivered.usage, &self.arguments.port);
+        let usage = delivered.usage;
         job.spent = job
             .envelope
             .budget
             .as_ref()
             .map(|_| Box::new(Budget::Spent(usage.spent)));
-        let refusals = &self.arguments.gateway.parts().refusals;
-        let discarded =
-            |fault: &ProgramFailure| refusals.discarded(port.agent_id(), &job.envelope, fault);
         if let Err(fault) = &delivered.result
             && [DIVERGED, JOURNAL_FULL].contains(&fault.kind)
         {
-            discarded(fault);
+            self.report_discarded(&job, fault);
         }
-        let kept = delivered.result.and_then(|reaction| {
-            let timers = reaction
-                .timers
-                .iter()
-                .filter_map(|(name, new)| Some(name.len() + new.as_ref()?.content.len()));
-            may_keep(
-                &self.arguments.gateway,
-                &port.address.tenant,
-                &reaction.writes,
-                timers.sum::<usize>() + self.new_record_bytes(),
-            )
-            .inspect_err(discarded)?;
-            Ok(reaction)
-        });
-        let ended = match kept {
+        let ended = match delivered.result {
             Ok(reaction) => self.finish(job, reaction, usage).await,
             Err(fault) => Box::pin(self.fail(job, fault)).await,
         };
@@ -242,6 +251,15 @@ impl AgentState {
             entity.release_subscriptions();
         }
         ended
+    }
+
+    /// Tells the author of the program why a reaction has no effect, although the program has not failed.
+    fn report_discarded(&self, job: &Job, fault: &ProgramFailure) {
+        let (refusals, port) = (
+            &self.arguments.gateway.parts().refusals,
+            &self.arguments.port,
+        );
+        refusals.discarded(port.agent_id(), &job.envelope, fault);
     }
 
     /// Whether no attempt before the last one has failed. Under a protocol, a wait counts as an attempt.

@@ -8,8 +8,8 @@ use ractor::ActorProcessingErr;
 use super::{
     actor::{AgentArguments, AgentState},
     core::Job,
-    held::may_keep,
     journal::{Journal, Run, steps_of},
+    room::has_room_for_history,
     run::Role,
 };
 use crate::{
@@ -21,7 +21,7 @@ use crate::{
     ports::{CallFailure, LedgerError, Mark, ProgramFailure},
     runs::{
         Approval, ApprovalState, CANCELLED, Cancellation, RunDetails, RunRecord, RunState, parts,
-        retention, signals::approvals, suspension::Suspension,
+        resolved, retention, signals::approvals, suspension::Suspension,
     },
 };
 
@@ -133,7 +133,7 @@ impl AgentState {
             self.close_steps(handled, state, &mut details, writes)?;
         }
         let parts_bytes = parts::close(attempt.map(|run| &run.parts), keys, handled, sent, writes)?;
-        let has_room = may_keep(gateway, &port.address.tenant, writes, 0).is_ok();
+        let has_room = has_room_for_history(gateway, &port.address.tenant);
         retention::keep(keys, &record, &details, parts_bytes, has_room, writes)?;
         Ok(EndedRun { record, details })
     }
@@ -166,7 +166,7 @@ impl AgentState {
         }
     }
 
-    /// Copies the steps and approvals from the journal.
+    /// Copies the steps, promises and approvals from the journal.
     ///
     /// SECURITY: the replay of a dead letter needs new approvals for all calls that it makes.
     fn close_steps(
@@ -185,6 +185,7 @@ impl AgentState {
             Err(LedgerError::Unreadable(_)) if state == RunState::Cancelled => Vec::new(),
             steps => steps?,
         };
+        resolved::keep(keys, run, trace, writes)?;
         details.approvals = approvals(keys, run, trace)?;
         for approval in &mut details.approvals {
             if approval.state == ApprovalState::Pending {

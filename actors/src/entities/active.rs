@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 use super::{task, topics::Subscriptions, upkeep::Cursors};
 use crate::{
     agent::{AgentArguments, AgentMessage, RetryPolicy},
-    gateway::{AgentPort, Gateway, backlog::Backlog},
+    gateway::{AgentPort, Gateway},
     ports::{Desired, EntityRef, LedgerError, Programs},
     registry::Registry,
 };
@@ -115,8 +115,6 @@ pub(crate) struct ActiveEntities {
     /// Whether entities that are not active may have messages, or timers that no index has.
     pub(super) needs_search: AtomicBool,
     pub(super) cursors: Mutex<Cursors>,
-    /// The messages that were stored because no further entity could be activated.
-    pub(crate) backlog: Backlog,
     /// Held by the one task that has fenced entities.
     pub(super) fencing: Arc<Semaphore>,
     pub(super) unfenced: Notify,
@@ -129,7 +127,6 @@ impl Default for ActiveEntities {
             table: Mutex::default(),
             needs_search: AtomicBool::new(true),
             cursors: Mutex::default(),
-            backlog: Backlog::default(),
             fencing: Arc::new(Semaphore::new(1)),
             unfenced: Notify::new(),
             subscriptions: Mutex::default(),

@@ -108,14 +108,10 @@ impl Gateway {
         };
         cursors.version = Some((version.number, current_since_ms));
         self.activate_due(shard, cursors, now_ms + ACTIVATED_AHEAD_MS)?;
-        if cursors.search.is_none() {
-            if entities.needs_search.swap(false, Ordering::AcqRel) {
-                cursors.search = Some(EntityQuery::Pending);
-                // An actor may have ended right after a commit.
-                self.load_entity_topics(shard)?;
-            } else {
-                entities.backlog.clear();
-            }
+        if cursors.search.is_none() && entities.needs_search.swap(false, Ordering::AcqRel) {
+            cursors.search = Some(EntityQuery::Pending);
+            // An actor may have ended right after a commit.
+            self.load_entity_topics(shard)?;
         }
         while let Some(query) = cursors.search
             && self.activate_page(shard, query, &mut cursors.searched)?

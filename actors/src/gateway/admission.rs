@@ -43,6 +43,14 @@ pub enum BusyWith {
     Restarting,
     /// Too many messages to the receiver's node are waiting.
     Lane,
+    /// The tenant stores as much as its quota permits.
+    StorageQuota,
+    /// The tenant stores its share of a disk that is filling.
+    DiskShare,
+    /// Too many messages of the agent wait for one of its receivers.
+    Ahead,
+    /// The agent's mailbox is full, and it waits for another agent, at this depth (see `pressure`).
+    Waiting(u8),
 }
 
 impl BusyWith {
@@ -63,6 +71,16 @@ impl BusyWith {
                 "too many entities of its tenant have messages: send the message again"
             }
             Self::Lane => "too many messages to its node are waiting",
+            Self::StorageQuota => {
+                "the storage quota of its tenant is reached (caxton tenant quota): let agents handle their messages, or purge dead letters"
+            }
+            Self::DiskShare => {
+                "its tenant has used its share of a disk that is filling (caxton doctor): free space, or purge dead letters"
+            }
+            Self::Ahead => {
+                "it is paused, because too many of its messages wait for another agent (caxton agent show)"
+            }
+            Self::Waiting(_) => "its mailbox is full, and it waits for another agent",
         }
     }
 }

@@ -1,12 +1,14 @@
-//! Durable messages that wait only in the ledger, because their receiver's mailbox is full, its device is offline, or its run waits.
+//! The size at which a queue of durable messages is full, and the count of those that wait for an offline device or behind a run.
 //!
-//! An operator repeats a message that was refused, and another node does so too. The reaction of an agent is committed by
-//! then, so its message must wait. The limit keeps agents that answer each message with two from filling the disk, and the
-//! memory: messages behind one that is retried wait there.
+//! A full queue refuses the senders that can repeat their message: clients, devices, callers and outboxes. The reaction of an agent is
+//! committed by then, so its messages are still added, and the agent is paused (`pressure`).
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
-use crate::{envelope::Envelope, ports::Pending};
+use crate::{
+    envelope::Envelope,
+    ports::{Pending, QueueSize},
+};
 
 /// Bytes that may wait for one agent.
 const BYTES_MAX: usize = 32 << 20;
@@ -21,27 +23,8 @@ fn size(envelope: &Envelope) -> usize {
     MESSAGE_BYTES + envelope.content.len() + delegated_token
 }
 
-/// The size of the messages that were stored for an agent without a place in its mailbox, since it has last caught up.
-#[derive(Debug, Default)]
-pub(crate) struct Backlog(AtomicUsize);
-
-impl Backlog {
-    /// Whether another message may wait.
-    pub(super) fn has_room(&self) -> bool {
-        self.0.load(Relaxed) < BYTES_MAX
-    }
-
-    pub(super) fn add(&self, envelope: &Envelope) {
-        self.0.fetch_add(size(envelope), Relaxed);
-    }
-
-    /// The agent has handled all of them.
-    pub(crate) fn clear(&self) {
-        // Called after each message. A write would take the line from the caches of the senders.
-        if self.0.load(Relaxed) > 0 {
-            self.0.store(0, Relaxed);
-        }
-    }
+pub(super) const fn is_full(queue: QueueSize) -> bool {
+    queue.messages >= (BYTES_MAX / MESSAGE_BYTES) as u64 || queue.bytes >= BYTES_MAX as u64
 }
 
 /// The durable messages that an actor has found in the ledger since it has stopped reading it.

@@ -15,7 +15,7 @@ use super::{
     handle::Gateway,
     order::{Accepted, Refusal},
     port::AgentPort,
-    reservation::Destination,
+    reservation::{Destination, SentBy},
     waiting::not_awaited,
 };
 use crate::{
@@ -23,7 +23,7 @@ use crate::{
     envelope::{Delivery, Envelope, Step, TraceParent},
     labels::is_durable_call,
     new_message::NewMessage,
-    ports::{Acceptance, LedgerError, remote::OutboxId},
+    ports::{Acceptance, EntityRef, LedgerError, remote::OutboxId},
 };
 
 /// A message that was accepted and has its capacity reserved, but is not delivered yet.
@@ -52,6 +52,22 @@ impl Prepared {
             Destination::Remote(path) => path.outbox(),
             Destination::Edge(_) | Destination::Runtime => None,
         }
+    }
+
+    /// The mailbox or outbox in which a durable message waits, and its receiver.
+    pub(super) fn queue(&self) -> Option<(AgentId, &Address)> {
+        let (unit, receiver) = (self.durable_for()?, self.envelope.receiver.as_agent()?);
+        let queue = match (&self.to, &receiver.entity) {
+            (Destination::Agent { port, .. }, _) => port.id,
+            (Destination::Backlog(_), Some(id)) => EntityRef {
+                agent: unit,
+                id: id.clone(),
+            }
+            .key(),
+            (Destination::Caller(_), _) => return None,
+            _ => unit,
+        };
+        Some((queue, receiver))
     }
 
     /// The home whose ledger stores the message, if it is durable.
@@ -134,6 +150,18 @@ impl Gateway {
     pub(super) fn prepare(
         &self,
         from: &Arc<Home>,
+        envelope: Envelope,
+        token: Option<&Verified>,
+        is_signed: bool,
+        now: SystemTime,
+    ) -> Result<Prepared, (Arc<Envelope>, Refusal)> {
+        self.prepare_for(SentBy::Caller, from, envelope, token, is_signed, now)
+    }
+
+    fn prepare_for(
+        &self,
+        by: SentBy,
+        from: &Arc<Home>,
         mut envelope: Envelope,
         token: Option<&Verified>,
         is_signed: bool,
@@ -152,7 +180,7 @@ impl Gateway {
         }
         let route = self.in_order(from, &mut envelope, route);
         let envelope = Arc::new(envelope);
-        match route.and_then(|route| self.placed(from, &envelope, &permit, route)) {
+        match route.and_then(|route| self.placed(from, &envelope, &permit, route, by)) {
             Ok(to) => Ok(Prepared {
                 envelope,
                 permit,
@@ -173,7 +201,7 @@ impl Gateway {
         route: Route,
         is_awaited: bool,
     ) -> Result<Prepared, Refusal> {
-        let to = self.placed(&self.0.home, &envelope, &permit, route)?;
+        let to = self.placed(&self.0.home, &envelope, &permit, route, SentBy::Channel)?;
         Ok(Prepared {
             envelope,
             permit,
@@ -452,7 +480,14 @@ impl Gateway {
     ) -> Result<Prepared, (Arc<Envelope>, Refusal)> {
         let token = message.authority.token.clone();
         let envelope = self.envelope_of(from, cause, message, now);
-        self.prepare(&from.home, envelope, token.as_ref(), false, now)
+        self.prepare_for(
+            SentBy::Reaction,
+            &from.home,
+            envelope,
+            token.as_ref(),
+            false,
+            now,
+        )
     }
 
     /// A message of a reaction, with what it inherits from the one being handled.

@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use super::{Home, core::RouteRequest, handle::Gateway, repeated::replied};
 use crate::{
     envelope::{Budget, Delivery, Envelope, Performative},
-    ports::{Desired, EntityQuery, EntityRef, remote::OutboxId},
+    ports::{EntityQuery, EntityRef, remote::OutboxId},
 };
 
 /// Answers that share a flush.
@@ -69,7 +69,7 @@ impl Gateway {
         let mut envelope = self.runtime_answer(asked, performative, kind, reason)?;
         let stored_under = (asked.sender.as_agent())
             .filter(|_| asked.delivery == Delivery::AtLeastOnce)
-            .and_then(|sender| self.reserve_answer(home, sender, &envelope));
+            .and_then(|sender| self.queue_for_answer(home, sender, &envelope));
         if stored_under.is_some() {
             Arc::make_mut(&mut envelope).delivery = Delivery::AtLeastOnce;
         }
@@ -82,34 +82,21 @@ impl Gateway {
         })
     }
 
-    /// The agent or the outbox for which the ledger stores `answer`; `None` if the backlog of the agent is full.
-    ///
-    /// SECURITY: without that limit, an agent that reacts to each refusal with more refused messages would fill the disk.
-    fn reserve_answer(
+    /// The agent or the outbox for which the ledger stores `answer`; `None` if the agent was removed.
+    fn queue_for_answer(
         &self,
         home: &Arc<Home>,
         agent: &Address,
         answer: &Envelope,
     ) -> Option<AgentId> {
-        let port = self.0.routes.get(agent);
-        let port = port.filter(|port| Arc::ptr_eq(&port.home, home) && !port.is_leaving());
-        let Some(port) = port else {
-            let outbox = OutboxId::for_message(answer).filter(|_| self.exists(agent));
-            return outbox.map(|outbox| outbox.id);
-        };
-        // Without an actor it causes no further answers.
-        let actor = self
-            .0
-            .routes
-            .actor(agent)
-            .filter(|actor| actor.desired() == Desired::Running);
-        let Some(actor) = actor else {
-            return Some(port.id);
-        };
-        actor.backlog.has_room().then(|| {
-            actor.backlog.add(answer);
-            port.id
-        })
+        match self.0.routes.get(agent) {
+            Some(port) if Arc::ptr_eq(&port.home, home) && !port.is_leaving() => Some(port.id),
+            Some(_) | None => Some(
+                OutboxId::for_message(answer)
+                    .filter(|_| self.exists(agent))?
+                    .id,
+            ),
+        }
     }
 
     /// Failures for the senders whose messages, up to the sequence `last`, wait for a receiver that is about to be removed: they may wait

@@ -89,6 +89,7 @@ impl AgentPort {
         let sequence = self.home.ledger().last_pending(self.id)?;
         self.missed.last.fetch_max(sequence, Ordering::AcqRel);
         self.missed.tell_later();
+        self.pressure.set_called(sequence > 0);
         Ok(sequence)
     }
 }

@@ -11,6 +11,10 @@ pub enum Pause {
     Retry,
     /// The migration of its keys.
     Migration,
+    /// Room in the queue of a receiver, for which too many of its messages wait.
+    Backlog,
+    /// Room in the storage of its tenant.
+    Storage,
 }
 
 impl Pause {
@@ -20,16 +24,18 @@ impl Pause {
         match self {
             Self::Retry => "retry",
             Self::Migration => "migration",
+            Self::Backlog => "backlog",
+            Self::Storage => "storage",
         }
     }
 }
 
 /// Shows a pause until it is dropped.
-pub(crate) struct ShownPause<'a>(&'a AgentPort);
+pub(crate) struct ShownPause<'a>(&'a AgentPort, Pause);
 
 impl Drop for ShownPause<'_> {
     fn drop(&mut self) {
-        *self.0.locked_pause() = None;
+        self.0.locked_pause().take_if(|shown| *shown == self.1);
     }
 }
 
@@ -40,10 +46,10 @@ impl AgentPort {
         *self.locked_pause()
     }
 
-    /// The caller holds `reacting`, so pauses do not overlap.
+    /// A migration can begin during a wait for room, and is shown instead.
     pub(crate) fn show_paused(&self, pause: Pause) -> ShownPause<'_> {
         *self.locked_pause() = Some(pause);
-        ShownPause(self)
+        ShownPause(self, pause)
     }
 
     fn locked_pause(&self) -> MutexGuard<'_, Option<Pause>> {

@@ -18,13 +18,8 @@ use caxton_capabilities::{
 use tokio::sync::Notify;
 
 use super::{
-    Home, Pause,
-    accepts::Terms,
-    admission::TenantBudget,
-    backlog::{Backlog, OfflineBacklog},
-    calls::Awaiting,
-    missed::Missed,
-    recent::RecentMessages,
+    Home, Pause, accepts::Terms, admission::TenantBudget, backlog::OfflineBacklog, calls::Awaiting,
+    missed::Missed, pressure::Pressure, recent::RecentMessages,
 };
 use crate::{
     agent::{AgentMessage, Commits, Idle, Job, Queries, SharedState, Turn},
@@ -158,8 +153,7 @@ pub struct AgentPort {
     pub(crate) budget: TenantBudget,
     /// The durable messages that did not reach the actor, which must read them from the ledger.
     pub(crate) missed: Missed,
-    /// Those of them that had no place in the mailbox.
-    pub(crate) backlog: Backlog,
+    pub(crate) pressure: Pressure,
     pub(crate) offline: OfflineBacklog,
     /// Notified if a new version is deployed or the agent is to stop.
     pub(crate) changed: Notify,
@@ -245,6 +239,7 @@ impl AgentPort {
             shard.mailbox.capacity(),
             shard.budget.clone(),
         );
+        port.pressure.set_called(entity.pending_at_start > 0);
         port.entity = Some(Box::new(entity));
         port.desired = AtomicBool::new(true);
         port
@@ -279,7 +274,7 @@ impl AgentPort {
             mailbox: BoundedRef::new(mailbox_max, RESERVED),
             budget,
             missed: Missed::default(),
-            backlog: Backlog::default(),
+            pressure: Pressure::default(),
             offline: OfflineBacklog::default(),
             changed: Notify::new(),
             carried: Mutex::default(),
@@ -362,10 +357,10 @@ impl AgentPort {
         }
     }
 
-    /// The agent whose reply it waits for.
+    /// The agent whose reply it waits for, or for which too many of its messages wait.
     #[must_use]
     pub fn waits_for(&self) -> Option<Principal> {
-        self.awaiting.receiver()
+        (self.awaiting.receiver()).or_else(|| self.ahead_of().map(Principal::Agent))
     }
 
     /// The version that runs beside the current one.

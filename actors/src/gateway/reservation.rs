@@ -1,13 +1,15 @@
-//! Reserves capacity for an authorized message: bytes of the tenant, a place in the mailbox, and its part of all rates.
+//! Reserves capacity for an authorized message: storage and bytes of the tenant, a place in the mailbox, and its part of all rates.
+//!
+//! INVARIANT: no lack of room or rate refuses a durable message that is committed with a reaction. Without a place in the mailbox it
+//! waits in the ledger. Beyond a rate or quota it waits in an outbox of its sender, which offers it again as to another ledger.
 
 use std::sync::Arc;
 
-use caxton_capabilities::{Allowed, EntityId, Name, Permit, Principal};
+use caxton_capabilities::{Allowed, Name, Permit, Principal};
 
 use super::{
     Home,
     admission::{BusyWith, ReservedBytes},
-    backlog::Backlog,
     core::Route,
     handle::Gateway,
     order::Refusal,
@@ -19,9 +21,21 @@ use crate::{
     agent::AgentMessage,
     entities::{Activation, NotActivated},
     envelope::{Delivery, Envelope, Performative},
+    ports::{EntityRef, StoredBytes},
     rates::Quota,
     supervision::MailboxSlot,
 };
+
+/// Who hands a message to the gateway, and so what a refusal means.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum SentBy {
+    /// A client, a device or a call of a program. It learns of a refusal before anything is acknowledged.
+    Caller,
+    /// A reaction that has ended.
+    Reaction,
+    /// An outbox, which offers the message again, or another node.
+    Channel,
+}
 
 /// Where a message goes, with what is reserved there.
 pub(super) enum Destination {
@@ -41,11 +55,39 @@ pub(super) enum Destination {
 }
 
 impl AgentPort {
-    /// Whether too many durable messages wait for its device or its run. Those that a waiting run needs are taken at once.
-    fn has_no_room_for(&self, envelope: &Envelope) -> bool {
-        envelope.delivery == Delivery::AtLeastOnce
-            && self.offline.is_full()
-            && (envelope.starts_run() || self.version().is_remote())
+    /// Refuses a message that would only wait, if its sender can repeat it. Those that a waiting run needs are always taken.
+    fn admit_waiting(&self, envelope: &Envelope, by: SentBy) -> Result<(), BusyWith> {
+        if !envelope.callers.is_empty() {
+            self.pressure.set_called(true);
+        }
+        if matches!(envelope.sender, Principal::Operator(_)) && self.ahead_of().is_some() {
+            return Err(BusyWith::Ahead);
+        }
+        let is_refusable = envelope.delivery == Delivery::AtLeastOnce && by != SentBy::Reaction;
+        let is_blocked =
+            self.offline.is_full() && (envelope.starts_run() || self.version().is_remote());
+        if is_refusable && is_blocked {
+            return Err(BusyWith::Mailbox);
+        }
+        Ok(())
+    }
+
+    /// Whether the mailbox of this agent, or of its entity, refuses a durable message of an agent because it is full. The mailbox of
+    /// a stopped agent has free places, so this asks the ledger.
+    fn is_full_for(&self, envelope: &Envelope, by: SentBy) -> bool {
+        let queue = || match envelope.entity() {
+            Some(id) => EntityRef {
+                agent: self.id,
+                id: id.clone(),
+            }
+            .key(),
+            None => self.id,
+        };
+        by != SentBy::Reaction
+            && envelope.delivery == Delivery::AtLeastOnce
+            && envelope.sender.as_agent().is_some()
+            && envelope.starts_run()
+            && self.home.is_full(queue())
     }
 }
 
@@ -98,17 +140,76 @@ impl Gateway {
         Err(Refusal::TooLargeForReceiver(text.into()))
     }
 
-    /// Reserves capacity for an authorized message. Rates are counted last, so that refused messages do not use them
-    /// up.
+    /// Refuses a durable message for which the receiver's tenant has no storage. The agents of that tenant, and the answers to them, are
+    /// limited before their commits instead.
+    fn admit_stored(&self, envelope: &Envelope, by: SentBy) -> Result<(), Refusal> {
+        let receiver = envelope.receiver.as_agent();
+        let Some(receiver) = receiver.filter(|_| envelope.delivery == Delivery::AtLeastOnce) else {
+            return Ok(());
+        };
+        let is_new_work = match &envelope.sender {
+            Principal::Operator(_) => true,
+            Principal::Agent(sender) if sender.tenant != receiver.tenant => envelope.starts_run(),
+            // Only a device sends outside a reaction.
+            Principal::Agent(_) => {
+                by == SentBy::Caller && envelope.callers.is_empty() && envelope.starts_run()
+            }
+            Principal::Node => false,
+        };
+        if !is_new_work {
+            return Ok(());
+        }
+        let (room, bytes) = (
+            self.storage_room(&receiver.tenant),
+            StoredBytes::MESSAGE + envelope.content.len() as u64,
+        );
+        // The total may contain the outbox from which an operator's message comes.
+        let admitted = if by == SentBy::Channel && envelope.sender.as_agent().is_none() {
+            room.admit_accepted(0)
+        } else {
+            room.admit_new(bytes)
+        };
+        admitted.map_err(|with| Refusal::Busy {
+            receiver: envelope.receiver.clone(),
+            with,
+        })
+    }
+
+    /// Reserves capacity for an authorized message.
     pub(super) fn placed(
         &self,
         from: &Arc<Home>,
         envelope: &Arc<Envelope>,
         permit: &Permit,
         route: Route,
+        by: SentBy,
+    ) -> Result<Destination, Refusal> {
+        match self.placed_now(from, envelope, permit, route, by) {
+            Err(Refusal::Busy { .. })
+                if by == SentBy::Reaction && envelope.delivery == Delivery::AtLeastOnce =>
+            {
+                Ok(Destination::Remote(Box::new(
+                    self.paced_path(from, envelope, permit)?,
+                )))
+            }
+            placed => placed,
+        }
+    }
+
+    /// Rates are counted last, so that refused messages do not use them up.
+    fn placed_now(
+        &self,
+        from: &Arc<Home>,
+        envelope: &Arc<Envelope>,
+        permit: &Permit,
+        route: Route,
+        by: SentBy,
     ) -> Result<Destination, Refusal> {
         let port = match route {
             Route::Channel { is_here } => {
+                if by == SentBy::Caller {
+                    self.admit_stored(envelope, by)?;
+                }
                 let path = self.path_to(from, is_here, envelope, permit)?;
                 return Ok(Destination::Remote(Box::new(path)));
             }
@@ -124,7 +225,10 @@ impl Gateway {
             receiver: envelope.receiver.clone(),
             with,
         };
-        if port.has_no_room_for(envelope) {
+        self.admit_stored(envelope, by)?;
+        let actor = envelope.entity().and_then(|id| port.active_entity(id));
+        (actor.as_ref().unwrap_or(&port).admit_waiting(envelope, by)).map_err(busy)?;
+        if port.is_full_for(envelope, by) {
             return Err(busy(BusyWith::Mailbox));
         }
         let delegated_token = envelope
@@ -142,25 +246,39 @@ impl Gateway {
         if let Some(most) = quota.in_flight_bytes {
             let in_flight = port.budget.in_flight().saturating_add(moved);
             if u64::try_from(in_flight).unwrap_or(u64::MAX) > most {
-                return Err(busy(BusyWith::Quota));
+                // An outbox must tell this from a rate: its paused sender may have the bytes.
+                return Err(busy(match by {
+                    SentBy::Channel if envelope.sender.as_agent().is_some() => {
+                        BusyWith::TenantBytes
+                    }
+                    _ => BusyWith::Quota,
+                }));
             }
         }
-        if let Some(id) = envelope.entity() {
-            return self.placed_at_entity(from, envelope, permit, &port, id, moved);
+        if envelope.entity().is_some() {
+            return self.placed_at_entity(from, envelope, permit, &port, moved, by);
+        }
+        // The messages for a paused agent stay in the ledger, so that they leave the tenant's bytes to others.
+        if envelope.delivery == Delivery::AtLeastOnce
+            && envelope.sender.as_agent().is_some()
+            && envelope.starts_run()
+            && port.ahead_of().is_some()
+        {
+            (self.count_rates(&port, permit, envelope.performative)).map_err(busy)?;
+            return Ok(Destination::Backlog(port));
         }
         let reserved = port.budget.enter(moved).and_then(|bytes| {
             let place = port.mailbox.try_admit();
             Ok((place.map_err(|_full| BusyWith::Mailbox)?, bytes))
         });
         if let Err(with) = reserved
-            && !(self.may_wait(&port, envelope) && port.backlog.has_room())
+            && !self.may_wait(&port, envelope)
         {
             return Err(busy(with));
         }
         self.count_rates(&port, permit, envelope.performative)
             .map_err(busy)?;
         let Ok((place, bytes)) = reserved else {
-            port.backlog.add(envelope);
             return Ok(Destination::Backlog(port));
         };
         Ok(Destination::Agent { port, place, bytes })
@@ -180,19 +298,19 @@ impl Gateway {
         envelope: &Arc<Envelope>,
         permit: &Permit,
         agent: &Arc<AgentPort>,
-        id: &EntityId,
         bytes: usize,
+        by: SentBy,
     ) -> Result<Destination, Refusal> {
         let receiver = || envelope.receiver.clone();
         let busy = |with| Refusal::Busy {
             receiver: receiver(),
             with,
         };
-        let in_backlog = |backlog: &Backlog, with| {
-            if !self.may_wait(agent, envelope) || !backlog.has_room() {
+        let id = envelope.entity().ok_or_else(Refusal::malformed)?;
+        let in_backlog = |with| {
+            if !self.may_wait(agent, envelope) {
                 return Err(busy(with));
             }
-            backlog.add(envelope);
             Ok(Destination::Backlog(Arc::clone(agent)))
         };
         self.count_rates(agent, permit, envelope.performative)
@@ -206,26 +324,23 @@ impl Gateway {
             (Arc::clone(port), port.mailbox.try_admit())
         });
         match admitted {
-            Ok((port, _)) if port.has_no_room_for(envelope) => Err(busy(BusyWith::Mailbox)),
             Ok((port, place)) => {
                 if let Some(entity) = &port.entity {
                     entity.note_call(envelope);
                 }
                 match (place, port.budget.enter(bytes)) {
                     (Ok(place), Ok(bytes)) => Ok(Destination::Agent { port, place, bytes }),
-                    (_, bytes) => {
-                        in_backlog(&port.backlog, bytes.err().unwrap_or(BusyWith::Mailbox))
-                    }
+                    (_, bytes) => in_backlog(bytes.err().unwrap_or(BusyWith::Mailbox)),
                 }
             }
-            Err(NotActivated::NoRoom) => in_backlog(&agent.entities.backlog, BusyWith::Entities),
+            Err(NotActivated::NoRoom) => in_backlog(BusyWith::Entities),
             Err(NotActivated::Stopped) if envelope.delivery == Delivery::AtLeastOnce => {
                 Ok(Destination::Backlog(Arc::clone(agent)))
             }
             Err(NotActivated::Stopped) if agent.home.is_closed() || agent.is_leaving() => {
                 // The agent has begun to move since the message was routed.
                 if self.shares_ledger(agent, envelope) {
-                    self.placed(from, envelope, permit, Route::Channel { is_here: true })
+                    self.placed_now(from, envelope, permit, Route::Channel { is_here: true }, by)
                 } else {
                     Err(Refusal::Moved(receiver()))
                 }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use caxton_capabilities::{
-    AgentId, ConversationId, Digest, EntityId, MessageId, Name, Principal, Topic, TraceId,
+    AgentId, ConversationId, Digest, EntityId, MessageId, Name, Principal, TenantId, Topic, TraceId,
 };
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
@@ -14,7 +14,7 @@ use uuid::{Builder, Variant};
 
 use super::{
     Deletion, EntityEvent, EntityPage, EntityQuery, EntityRecord, EntityRef, EntityTotals,
-    agents::AgentRecord, remote::OutboxId,
+    QueueSize, TenantStorage, agents::AgentRecord, remote::OutboxId,
 };
 use crate::envelope::Envelope;
 
@@ -44,9 +44,6 @@ pub enum LedgerError {
         /// The limit.
         max: u64,
     },
-    /// The ledger cannot remember another idempotency key.
-    #[error("the space for idempotency keys is full; the message was not accepted")]
-    KeysFull,
     /// The agent was removed.
     #[error("the agent was removed")]
     AgentRemoved,
@@ -77,7 +74,7 @@ impl LedgerError {
             | Self::Moving
             | Self::Closed
             | Self::Deposed => true,
-            Self::Quota { .. } | Self::KeysFull | Self::AgentRemoved | Self::Changed => false,
+            Self::Quota { .. } | Self::AgentRemoved | Self::Changed => false,
         }
     }
 }
@@ -292,7 +289,8 @@ pub trait Ledger: Send + Sync + 'static {
         envelope: Arc<Envelope>,
     ) -> BoxFuture<'static, Result<Acceptance, LedgerError>>;
 
-    /// Applies the effects of a reaction. Returns the acceptance of each outgoing message, in order;
+    /// Applies the effects of a reaction. The storage limit of the agent does not apply with [`Mark::Dead`], so that a dead letter
+    /// always keeps its journal. Returns the acceptance of each outgoing message, in order;
     /// [`Acceptance::DEAD`] for one whose receiver was removed.
     fn settle(
         &self,
@@ -389,6 +387,15 @@ pub trait Ledger: Send + Sync + 'static {
     /// # Errors
     /// The store cannot be read.
     fn kept_bytes(&self, agent: AgentId) -> Result<u64, LedgerError>;
+
+    /// What a tenant stores on the disk of this ledger. It reads no rows, so it is cheap enough for each message.
+    fn tenant_storage(&self, tenant: &TenantId) -> TenantStorage;
+
+    /// The size of the mailbox of an agent or entity, or of an outbox.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    fn queue_size(&self, queue: AgentId) -> Result<QueueSize, LedgerError>;
 
     /// Keys of `agent` that start with `prefix`, in byte order, after `after`, at most `limit`.
     ///

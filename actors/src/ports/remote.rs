@@ -294,6 +294,14 @@ impl OutboxId {
         Self::named("caxton/replies/v3\0", receiver)
     }
 
+    /// The outbox for the messages of one agent and its entities that have exceeded a rate or quota. In that of their receiver they
+    /// would hold up the messages of other senders.
+    #[must_use]
+    pub fn of_paced(sender: &Address, receiver: &Address) -> Self {
+        let sender = sender.without_entity();
+        Self::named(&format!("caxton/paced/v1\0{sender}\0"), receiver)
+    }
+
     /// The outbox for a message; `None` if it is not addressed to an agent.
     #[must_use]
     pub fn for_message(envelope: &Envelope) -> Option<Self> {

@@ -102,7 +102,7 @@ impl Runner {
                 .await
                 .map_err(RegistryError::Trial)?;
             drop(shown);
-            may_keep(&self.gateway, &record.address.tenant, &writes, 0)
+            may_keep(&self.gateway, &record.address.tenant, &writes)
                 .map_err(RegistryError::Trial)?;
             let keys = writes.len();
             let sequence = self.save_migrated(record, writes, paused).await?;

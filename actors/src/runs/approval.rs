@@ -123,11 +123,23 @@ impl Approval {
             .saturating_add(self.call.terms.expires_after_ms)
     }
 
-    /// Adds a decision about the call with this digest.
+    /// Whether the operator has already decided the same about the call with this digest.
+    #[must_use]
+    pub fn has_decision(&self, digest: Digest, decision: &Decision) -> bool {
+        let is_same = |earlier: &Decision| {
+            earlier.by == decision.by && earlier.is_approved == decision.is_approved
+        };
+        digest == self.call.digest && self.decisions.iter().any(is_same)
+    }
+
+    /// Adds a decision about the call with this digest. Each operator counts once: a repetition changes nothing.
     ///
     /// # Errors
-    /// The approval is not pending, is for another call, or has this operator's approval already. It is unchanged.
+    /// The approval is not pending, or is for another call. It is unchanged.
     pub fn decide(&mut self, digest: Digest, decision: Decision) -> Result<(), SignalError> {
+        if self.has_decision(digest, &decision) {
+            return Ok(());
+        }
         if self.state != ApprovalState::Pending {
             return Err(SignalError::Decided(self.state));
         }
@@ -139,12 +151,6 @@ impl Approval {
         }
         if !decision.is_approved {
             self.state = ApprovalState::Refused;
-        } else if self
-            .decisions
-            .iter()
-            .any(|earlier| earlier.by == decision.by)
-        {
-            return Err(SignalError::SameApprover);
         } else if self.decisions.len() + 1 >= usize::from(self.call.terms.approvers) {
             self.state = ApprovalState::Approved;
         }

@@ -14,6 +14,7 @@ mod audit_outbox;
 mod observer;
 pub mod parts;
 mod record;
+pub(crate) mod resolved;
 pub(crate) mod retention;
 mod search;
 pub(crate) mod signals;

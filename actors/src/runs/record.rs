@@ -227,6 +227,7 @@ impl RunRecord {
         writes.insert(format!("{INDEXED}{BY_ID}{}", self.id), None);
         if self.state.has_ended() {
             writes.insert(details_key(self.id), None);
+            writes.insert(super::resolved::key(self.id), None);
         }
     }
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use caxton_capabilities::{Address, Digest, MessageId, Principal, TraceId, hex};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::{Approval, ApprovalState, Decision, FoundRun};
+use super::{Approval, ApprovalState, Decision, FoundRun, resolved::check_repeated};
 use crate::{
     agent::{AgentMessage, journal_prefix, may_keep},
     envelope::Envelope,
@@ -136,9 +136,6 @@ pub enum SignalError {
     /// The decision is about another digest.
     #[error("the held call has another digest")]
     OtherContent,
-    /// Each operator counts once.
-    #[error("you have already approved this call; it needs the approval of another operator")]
-    SameApprover,
     /// The ledger has failed, or the agent is moving.
     #[error(transparent)]
     Ledger(#[from] LedgerError),
@@ -298,7 +295,7 @@ impl Gateway {
         }
     }
 
-    /// Resolves a promise. Without the `secret` of its URL, the caller MUST have authorized this.
+    /// Resolves a promise. It can be repeated, also after the end of the run. Without the `secret` of its URL, the caller MUST have authorized this.
     ///
     /// # Errors
     /// See [`SignalError`].
@@ -310,12 +307,17 @@ impl Gateway {
         value: &[u8],
     ) -> Result<(), SignalError> {
         let key = promise_key(run.record.id, run.record.trace, name);
-        self.signal(run, &key, |promise, writes| {
+        let stored = self.signal(run, &key, |promise, writes| {
             writes.insert(key.clone(), encoded(&resolved(promise, secret, value)?));
-            may_keep(self, &run.record.receiver.tenant, writes, 0)
+            may_keep(self, &run.record.receiver.tenant, writes)
                 .map_err(|fault| SignalError::TooLarge(fault.reason))
-        })
-        .await
+        });
+        match stored.await {
+            Err(SignalError::Ended) => {
+                check_repeated(run.keys(), run.record.id, name, secret, value)
+            }
+            stored => stored,
+        }
     }
 
     /// Stores a decision about the held call with this digest. The caller MUST have authorized it.
@@ -367,16 +369,19 @@ impl FoundRun {
         secret: Option<[u8; 16]>,
         value: &[u8],
     ) -> Result<(), SignalError> {
+        let (keys, run) = (self.keys(), self.record.id);
+        let repeated = || check_repeated(keys, run, name, secret, value);
         if self.record.state.has_ended() {
-            return Err(SignalError::Ended);
+            return repeated();
         }
-        resolved(
-            self.keys()
-                .get(&promise_key(self.record.id, self.record.trace, name))?,
-            secret,
-            value,
-        )
-        .map(drop)
+        match keys.get(&promise_key(run, self.record.trace, name))? {
+            // It may have ended since it was found.
+            None => repeated().map_err(|error| match error {
+                SignalError::Ended => SignalError::UnknownPromise,
+                other => other,
+            }),
+            promise => resolved(promise, secret, value).map(drop),
+        }
     }
 }
 

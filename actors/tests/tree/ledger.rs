@@ -14,11 +14,11 @@ use caxton_actors::{
     ports::{
         Acceptance, AgentRecord, DeadLetter, Deletion, Early, EntityPage, EntityQuery,
         EntityRecord, EntityRef, EntityTotals, KeyedRequest, Ledger, LedgerError, Mark, Pending,
-        Settlement, has_idempotency_key,
+        QueueSize, Settlement, StoredBytes, TenantStorage, has_idempotency_key,
         remote::{OutboxId, is_outbox},
     },
 };
-use caxton_capabilities::{AgentId, ConversationId, Digest, EntityId, MessageId, Topic};
+use caxton_capabilities::{AgentId, ConversationId, Digest, EntityId, MessageId, TenantId, Topic};
 use futures_util::future::BoxFuture;
 use tokio::sync::{Semaphore, watch};
 
@@ -142,7 +142,9 @@ impl Memory {
                 return Err(LedgerError::Changed);
             }
         }
-        if !content.mark(settlement.mark) {
+        let has_left_outbox = is_outbox(settlement.agent)
+            && matches!(settlement.mark, Mark::Done(id) if content.position_of(id).is_some_and(|(queue, _)| queue != settlement.agent));
+        if has_left_outbox || !content.mark(settlement.mark) {
             let before = Acceptance {
                 sequence: 0,
                 duplicate: true,
@@ -387,6 +389,14 @@ impl Ledger for Memory {
                 Err(LedgerError::Busy)
             });
         }
+        // It may come from an outbox of this ledger.
+        let mut content = self.content.lock().unwrap();
+        if let Some(own) = (content.position_of(envelope.id)).filter(|(queue, _)| is_outbox(*queue))
+        {
+            content.pending.remove(&own);
+            content.known.remove(&envelope.id);
+        }
+        drop(content);
         self.accept(agent, envelope)
     }
 
@@ -459,7 +469,10 @@ impl Ledger for Memory {
         let content = self.content.lock().unwrap();
         let unsent = content.pending.iter().filter(|((id, _), _)| is_outbox(*id));
         Ok(unsent
-            .filter_map(|(_, one)| OutboxId::for_message(&one.envelope))
+            .filter_map(|(&(id, _), one)| {
+                let receiver = one.envelope.receiver.as_agent()?.clone();
+                Some(OutboxId { id, receiver })
+            })
             .collect())
     }
 
@@ -490,6 +503,34 @@ impl Ledger for Memory {
         let own = content.kv.iter().filter(|((of, _), _)| *of == agent);
         let bytes: usize = own.map(|((_, key), value)| key.len() + value.len()).sum();
         Ok(bytes as u64)
+    }
+
+    /// All rows count for every tenant.
+    fn tenant_storage(&self, _tenant: &TenantId) -> TenantStorage {
+        let content = self.content.lock().unwrap();
+        let state = content
+            .kv
+            .iter()
+            .map(|((_, key), value)| key.len() + value.len());
+        let stored = StoredBytes {
+            state: state.sum::<usize>() as u64,
+            ..StoredBytes::default()
+        };
+        TenantStorage {
+            stored,
+            ..TenantStorage::default()
+        }
+    }
+
+    fn queue_size(&self, queue: AgentId) -> Result<QueueSize, LedgerError> {
+        let content = self.content.lock().unwrap();
+        let waiting = content.pending.range((queue, 0)..=(queue, u64::MAX));
+        Ok(
+            waiting.fold(QueueSize::default(), |size, (_, one)| QueueSize {
+                messages: size.messages + 1,
+                bytes: size.bytes + one.envelope.content.len() as u64,
+            }),
+        )
     }
 
     fn kv_keys(

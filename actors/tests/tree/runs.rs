@@ -192,14 +192,14 @@ async fn result_is_not_stored_after_a_failure_of_the_node() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn journals_of_dead_letters_are_bounded_in_size() {
+async fn each_dead_letter_keeps_its_journal() {
     let stage = Stage::new().await;
     deploy(&stage, |_, run, _| {
         call(run, 30 << 20);
         Move::End(Err(ProgramFailure::lasting("failed", String::new())))
     })
     .await;
-    for mebibytes in [30, 60, 90, 90] {
+    for mebibytes in [30, 60, 90, 120] {
         start_run(&stage).await;
         assert_eq!(journal_bytes(&stage) >> 20, mebibytes);
     }

@@ -142,6 +142,12 @@ fn scalar(name: &str, value: &Value, wide: bool, now: Timestamp) -> String {
         (Value::String(pause), _) if name == "paused_for" && pause == "retry" => {
             "the next attempt of a message that has made calls".to_owned()
         }
+        (Value::String(pause), _) if name == "paused_for" && pause == "backlog" => {
+            "a receiver for which too many messages wait".to_owned()
+        }
+        (Value::String(pause), _) if name == "paused_for" && pause == "storage" => {
+            "room in the storage of its tenant".to_owned()
+        }
         (Value::String(time), _) if is_time(name) => moment(time, wide, now),
         (other, _) => table::plain(other),
     };

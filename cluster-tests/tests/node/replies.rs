@@ -192,30 +192,35 @@ fn key_of_a_deleted_agent_gets_its_outcome() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn new_keys_are_refused_when_their_space_is_full() -> Result<()> {
-    let mut home = Home::new(binary())?;
-    home.set("CAXTON_STORE_IDEMPOTENCY_BYTES_MAX", "64KiB");
+async fn keys_and_replies_count_for_the_quota_and_none_is_dropped_for_a_new_one() -> Result<()> {
+    let home = Home::new(binary())?;
     let _node = home.start_node(&["--ephemeral"])?;
     let operator = Operator {
         client: home.client()?,
     };
     operator.run(AGENT, "demo:echo").await?;
-    let request = request();
-    for number in 0..(64 << 10) / 320 {
-        operator.send(&request, Some(&number.to_string())).await?;
+    run(&home, "caxton tenant quota default --storage 64KiB")?.expect(0)?;
+    let mut request = durable(AGENT, "request", &"x".repeat(1_000));
+    request.wait_ms = Some(60_000);
+    let mut accepted = 0;
+    let refused = loop {
+        match operator.send(&request, Some(&accepted.to_string())).await {
+            Ok(_) => accepted += 1,
+            Err(refused) => break format!("{refused:?}"),
+        }
+        assert!(accepted < 66, "the replies are not counted");
+    };
+    assert!(refused.contains("storage quota"), "{refused}");
+    assert!(accepted > 30, "{accepted}");
+    for key in 0..accepted {
+        let again = operator.send(&request, Some(&key.to_string())).await?;
+        assert!(again.duplicate && again.answer.is_some(), "{key}");
     }
-    let refused = operator.send(&request, Some("new")).await.unwrap_err();
-    assert!(
-        format!("{refused:?}").contains("store.idempotency_bytes_max"),
-        "{refused:?}"
-    );
-    assert!(operator.send(&request, Some("0")).await?.duplicate);
-    operator.send(&request, None).await?;
     let metrics = home.run(["api", "get", "/metrics"])?.expect(0)?.text();
-    assert!(
-        metrics.contains("caxton_idempotency_bytes 65280\n"),
-        "{metrics}"
-    );
+    let limit = "caxton_tenant_stored_bytes_max{tenant=\"default\"} 65536\n";
+    assert!(metrics.contains(limit), "{metrics}");
+    let doctor = home.run(["doctor"])?.text();
+    assert!(doctor.contains("tenant `default` stores"), "{doctor}");
     Ok(())
 }
 

@@ -205,7 +205,7 @@ pub fn judge(facts: &Facts) -> Vec<Check> {
     checks.push(freeze(facts));
     checks.extend(outboxes(facts.blocked_receivers));
     checks.extend(facts.dead_letters.map(dead_letters));
-    checks.extend(facts.idempotency_bytes.and_then(idempotency_keys));
+    checks.extend(tenant_storage(&facts.tenants));
     checks
 }
 
@@ -427,31 +427,24 @@ fn outboxes(blocked: usize) -> Option<Check> {
     })
 }
 
-fn dead_letters(letters: Fill) -> Check {
-    let Fill { used, max } = letters;
-    let name = "dead-letters";
-    let text = format!("{used} of {max} dead letters are stored");
-    if letters.is_at(80) {
-        Check::warn(
-            name,
-            text,
-            "the oldest are dropped when the limit is reached: see caxton message dead-letters list, \
-             or raise store.dead_letters_max",
-        )
-    } else {
-        Check::pass(name, text)
-    }
+fn dead_letters(letters: u64) -> Check {
+    Check::pass("dead-letters", format!("{letters} dead letters are stored"))
 }
 
-fn idempotency_keys(space: Fill) -> Option<Check> {
-    let (used, max) = (bytes(space.used), bytes(space.max));
-    space.is_at(80).then(|| {
-        Check::warn(
-            "idempotency-keys",
-            format!("idempotency keys take {used} of {max}: at the limit, messages with new keys are refused"),
-            "raise store.idempotency_bytes_max, or shorten store.dedupe_window",
-        )
-    })
+/// Warns of the tenant that is nearest to its limit.
+fn tenant_storage(tenants: &[(caxton_capabilities::TenantId, Fill)]) -> Option<Check> {
+    let near = tenants.iter().filter(|(_, fill)| fill.is_at(80));
+    let (tenant, fill) =
+        near.max_by_key(|(_, fill)| fill.used.saturating_mul(100).checked_div(fill.max))?;
+    let (used, max) = (bytes(fill.used), bytes(fill.max));
+    Some(Check::warn(
+        "tenant-storage",
+        format!("tenant `{tenant}` stores {used} of {max}: at the limit, its new work is refused"),
+        format!(
+            "the limit is its quota (caxton tenant quota {tenant}) or its share of the disk: raise the quota, free disk space, \
+             or replay or purge its dead letters"
+        ),
+    ))
 }
 
 /// A size in a readable unit: `1.5 GiB`.

@@ -33,6 +33,15 @@ pub fn reserve_bytes(path: &Path) -> u64 {
     whole.map_or(RESERVE_BYTES, |whole| needed(RESERVE_BYTES, whole))
 }
 
+/// The free space beyond that reserve; `None` if the system does not report it.
+#[must_use]
+pub fn beyond_reserve(path: &Path) -> Option<u64> {
+    let seen = rustix::fs::statvfs(path).ok()?;
+    let whole = seen.f_blocks.saturating_mul(seen.f_frsize);
+    let free = seen.f_bavail.saturating_mul(seen.f_frsize);
+    (whole > 0).then(|| free.saturating_sub(needed(RESERVE_BYTES, whole)))
+}
+
 /// [`has_less`] for callers that need it for each message: the system is asked only once in a while, because the server of a
 /// network file system may need milliseconds.
 #[derive(Debug, Default)]

@@ -113,14 +113,6 @@ impl From<LedgerError> for Failure {
                 .retry_after(RETRY_AFTER_S)
                 .command("caxton doctor"),
             LedgerError::Quota { .. } => Self::invalid(error.to_string()),
-            LedgerError::KeysFull => Self::new(
-                codes::Code {
-                    title: "no space for idempotency keys",
-                    ..codes::NOT_DURABLE
-                },
-                error.to_string(),
-            )
-            .remedy("raise store.idempotency_bytes_max, or shorten store.dedupe_window"),
             LedgerError::Moving => {
                 Self::new(codes::NOT_READY, error.to_string()).retry_after(RETRY_AFTER_S)
             }

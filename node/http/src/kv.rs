@@ -256,22 +256,13 @@ fn check_limits(node: &Permitted, record: &AgentRecord, key: &str, value: &[u8])
     Ok(())
 }
 
-/// Checks that `more` bytes fit into the tenant's storage quota, as for writes of its agents.
+/// Checks that the tenant has room for `more` bytes, as for a new message.
 fn check_quota(node: &Permitted, tenant: &TenantId, more: u64) -> Answer<()> {
-    let trust = node.tree.trust.now();
-    let Some(most) = trust.snapshot().quota(tenant).storage_bytes else {
-        return Ok(());
-    };
-    let ports = node.tree.gateway.routes().units();
-    let mut kept = more;
-    for port in ports.iter().filter(|port| port.address.tenant == *tenant) {
-        kept = kept.saturating_add(node.stored_bytes(port)?);
-    }
-    if kept <= most {
-        return Ok(());
-    }
-    let detail = format!("storage quota of tenant `{tenant}` reached: {most} bytes");
-    Err(Failure::quota(detail, tenant))
+    let room = node.tree.gateway.storage_room(tenant);
+    room.admit_new(more).map_err(|limit| {
+        let detail = format!("the key was not written: {}", limit.as_str());
+        Failure::quota(detail, tenant)
+    })
 }
 
 fn check_written(written: KvWritten, key: &str) -> Answer<()> {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use caxton_actors::{
-    gateway::{AgentPort, Home},
+    gateway::Home,
     ports::{DeadLetter, Ledger as _, LedgerError, PartitionId},
     registry::RegistryError,
 };
@@ -73,14 +73,6 @@ impl App {
         ledger
             .and_then(|ledger| ledger.waiting_count(agent).ok())
             .unwrap_or(0)
-    }
-
-    /// The size of the keys and values of an agent, or of the entities in a shard.
-    pub(crate) fn stored_bytes(&self, port: &AgentPort) -> Answer<u64> {
-        let Ok(ledger) = self.ledger(port.home.partition()) else {
-            return Ok(0);
-        };
-        Ok(unless_deposed(ledger.kept_bytes(port.id))?)
     }
 
     /// The dead letter of a message, with its ledger.

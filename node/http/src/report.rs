@@ -14,6 +14,7 @@ use caxton_cluster::checks::{
     judge,
 };
 use caxton_environment::disk::space;
+use caxton_store::StoredLedger;
 use tokio::{
     task::spawn_blocking,
     time::{Instant, MissedTickBehavior},
@@ -56,16 +57,6 @@ pub(crate) fn observe(
     if let Some(KeysHeld::Until { until, life }) = jwt_keys {
         validities.push(Validity::new(Kind::JwtKeys, until).warn_before(life / 2));
     }
-    // The limit applies to each ledger.
-    let dead_letters = app
-        .ledgers()
-        .iter()
-        .filter_map(|ledger| ledger.dead_letter_count().ok())
-        .max();
-    let keys = app.ledgers().into_iter();
-    let keys = keys
-        .filter_map(|ledger| ledger.idempotency_bytes().ok())
-        .max();
     let freeze = app.access.in_force().access.frozen.clone();
     let freeze = freeze.or_else(|| app.access.frozen_here());
     let (used, max) = app.audit.queue();
@@ -85,14 +76,14 @@ pub(crate) fn observe(
         audit_queue: Fill { used, max },
         disk_usage,
         disk: space(Path::new(&app.about.data)),
-        dead_letters: dead_letters.map(|used| Fill {
-            used,
-            max: app.config.store.dead_letters_max,
-        }),
-        idempotency_bytes: keys.map(|used| Fill {
-            used,
-            max: app.config.store.idempotency_bytes(),
-        }),
+        dead_letters: app.total(StoredLedger::dead_letter_count).ok(),
+        tenants: (app.store.meter().all().into_keys())
+            .map(|tenant| {
+                let room = app.tree.gateway.storage_room(&tenant);
+                let (used, max) = (room.stored().total(), room.limit());
+                (tenant, Fill { used, max })
+            })
+            .collect(),
         blocked_receivers: app.tree.gateway.blocked_receivers(),
         other_members: app.cluster.as_deref().map(other_members),
         control_group: app.cluster.as_deref().and_then(control_group),

@@ -14,7 +14,7 @@ use caxton_files::{
     full_disk::{RESERVE_BYTES, has_less},
 };
 use caxton_store::{
-    OpenStoreError, Options,
+    OpenStoreError, Options, StorageMeter,
     copies::{Copies, CopiesFile},
     log::{GroupId, GroupLog, Log, LogError, OpenLogError},
 };
@@ -38,6 +38,7 @@ pub(crate) struct Folder {
     data: PathBuf,
     path: PathBuf,
     options: Options,
+    meter: Arc<StorageMeter>,
     rows: Mutex<CopiesFile>,
 }
 
@@ -72,11 +73,12 @@ fn decode_id(bytes: &[u8]) -> Option<DiskId> {
 }
 
 impl Folder {
-    pub(crate) fn new(data: &Path, options: Options) -> Self {
+    pub(crate) fn new(data: &Path, options: Options, meter: Arc<StorageMeter>) -> Self {
         let path = data.join(FOLDER);
         Self {
             data: data.to_owned(),
-            rows: Mutex::new(CopiesFile::new(&path, &options)),
+            rows: Mutex::new(CopiesFile::new(&path, &options, Arc::clone(&meter))),
+            meter,
             path,
             options,
         }
@@ -152,7 +154,7 @@ impl Disk for Folder {
         };
         unless_missing(fs::remove_dir_all(&discarded))?;
         unless_missing(fs::rename(&self.path, &discarded))?;
-        *file = CopiesFile::new(&self.path, &self.options);
+        *file = CopiesFile::new(&self.path, &self.options, Arc::clone(&self.meter));
         durable::sync_folder(&self.data).map_err(failed)
     }
 

@@ -99,7 +99,7 @@ impl Partitions {
                 drain: Arc::clone(&parts.drain),
                 environment: Arc::clone(&parts.environment),
             }),
-            disk: Arc::new(Folder::new(&parts.data, parts.options)),
+            disk: Arc::new(Folder::new(&parts.data, parts.options, parts.store.meter())),
             clock: parts.environment.clone(),
             options: parts.options,
             sealing: parts.store.sealing().clone(),

@@ -9,7 +9,7 @@ use super::{
     keys::{KvExpected, KvWritten},
     tables::{IdKey, agent_key, kv_key, raw, stamped, value_row},
     transaction::{Applied, Group, KeyRow},
-    usage::UsageChange,
+    usage::{UsageChange, is_entity},
 };
 
 /// How much the record of an agent can grow on a full disk: agents can be stopped, but not deployed.
@@ -18,8 +18,8 @@ const RECORD_GROWTH_MAX: usize = 1_024;
 const KV_NAME: &str = "kv";
 
 impl Group<'_> {
-    /// The usage of `agent` before and after `writes`, or an error if it exceeds the limit.
-    pub(super) fn usage_after(
+    /// The usage of `agent` before and after `writes`.
+    pub(super) fn usage_change(
         &self,
         agent: &IdKey,
         writes: &BTreeMap<String, Option<Vec<u8>>>,
@@ -35,6 +35,16 @@ impl Group<'_> {
                 after.add_key(key.as_bytes(), value.len());
             }
         }
+        Ok(UsageChange { before, after })
+    }
+
+    /// The same, or an error if the usage exceeds the limit.
+    pub(super) fn usage_after(
+        &self,
+        agent: &IdKey,
+        writes: &BTreeMap<String, Option<Vec<u8>>>,
+    ) -> Applied<UsageChange> {
+        let UsageChange { before, after } = self.usage_change(agent, writes)?;
         // Reducing the usage is always allowed, even above a limit that was lowered.
         if after.limited_bytes() > self.bounds.kv_bytes_max.max(before.limited_bytes()) {
             return Err(LedgerError::Quota {
@@ -95,6 +105,10 @@ impl Group<'_> {
         for (key, value) in writes {
             self.put_key(&kv_key(agent, key), value.as_deref())?;
         }
+        // The keys of an entity are counted with the totals of its shard.
+        if !is_entity(agent) {
+            self.count_state(agent, usage.before.bytes, usage.after.bytes)?;
+        }
         self.put_usage(agent, usage.after)
     }
 
@@ -148,8 +162,7 @@ impl Group<'_> {
             }
         }
         let sequence = self.take_sequence();
-        self.agents
-            .insert(agent, stamped(sequence, record).as_slice())?;
+        self.put_agent_row(agent, Some(&stamped(sequence, record)))?;
         Ok(sequence)
     }
 }

@@ -24,9 +24,6 @@ use super::{
     transaction::{Applied, Group},
 };
 
-/// The sequence of a message that another ledger has settled, and whose idempotency key was imported.
-const IMPORTED: u64 = 0;
-
 /// A part of an agent on its way into a ledger. `Begin` is the first, and `Record` the last.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum AgentPart {
@@ -112,12 +109,10 @@ impl Group<'_> {
                     .map(|letter| letter_row(message_key(letter.envelope.id), letter));
                 for letter in rows.collect::<Result<Vec<_>, _>>()? {
                     let known = self.message(&letter.id)?;
-                    if matches!(
+                    // This ledger may have passed the message on, or have handled it after the backup.
+                    if !matches!(
                         known,
-                        None | Some(MessageRow::Done {
-                            sequence: IMPORTED,
-                            ..
-                        })
+                        Some(MessageRow::Pending { .. } | MessageRow::Dead { .. })
                     ) {
                         self.put_letter(&letter)?;
                         added.push(letter.id);
@@ -164,7 +159,7 @@ impl Group<'_> {
                     self.remove_pending(&pending_key(&agent, sequence))?;
                 }
                 Some(MessageRow::Dead { at_ms, .. }) => {
-                    self.dead.remove(&dead_key(at_ms, &new.id))?;
+                    self.remove_letter(&dead_key(at_ms, &new.id))?;
                 }
                 Some(MessageRow::Done { .. } | MessageRow::Dropped { .. }) | None => {}
             }
@@ -184,11 +179,11 @@ impl Group<'_> {
         let rows = requests
             .iter()
             .map(|(id, row)| Ok((id, decode("requests", row)?)));
-        for (id, row) in rows.collect::<Applied<Vec<(_, RequestRow)>>>()? {
-            // Messages that are not settled yet, and dead letters, replace this row.
-            if is_client_key(id) && self.messages.get(id)?.is_none() {
-                let (at_ms, sequence) = (self.now_ms, IMPORTED);
-                self.put_settled(id, MessageRow::Done { at_ms, sequence })?;
+        let rows = rows.collect::<Applied<Vec<(_, RequestRow)>>>()?;
+        let sequence = self.take_sequence();
+        for (id, row) in rows {
+            if is_client_key(id) {
+                self.renew_key(id, sequence)?;
             }
             self.remember(id, &row)?;
         }

@@ -68,7 +68,7 @@ impl Group<'_> {
     pub(super) fn import_arrivals(&mut self, agent: &IdKey, names: &[String]) -> Applied<()> {
         let (ring, size) = MOVED;
         let (row, mut count) = (
-            encode(&(0_u64, agent))?,
+            encode(&(self.counters.next_sequence, agent))?,
             self.meta_row(ring)?.unwrap_or(0_u64),
         );
         for name in names.iter().filter(|name| name.starts_with(ARRIVED)) {
@@ -94,10 +94,13 @@ impl Group<'_> {
     ) -> Applied<Acceptance> {
         let known = arrival.row(&arrival.fingerprint);
         if let Some(row) = self.meta.get(&known)? {
-            return Ok(Acceptance {
-                sequence: read_arrival(row.value())?.0,
-                duplicate: true,
-            });
+            let (sequence, _) = read_arrival(row.value())?;
+            if !self.is_void(new, sequence)? {
+                return Ok(Acceptance {
+                    sequence,
+                    duplicate: true,
+                });
+            }
         }
         // The disk was full for a moment, or the entry with that message was not committed.
         if let Some(before) = arrival.follows
@@ -115,7 +118,7 @@ impl Group<'_> {
             None => None,
         };
         self.take_from_own_outbox(new)?;
-        let acceptance = self.accept_acknowledged(new)?;
+        let acceptance = self.accept(new)?;
         if let Some(oldest) = oldest {
             self.meta.remove(&arrival.row(&oldest))?;
         }

@@ -22,6 +22,7 @@ pub(super) struct TableNumber(u8);
 
 impl TableNumber {
     pub(super) const AGENTS: Self = Self(5);
+    pub(super) const META: Self = Self(9);
 
     /// Its position among all tables.
     pub(super) fn position(self) -> Option<usize> {

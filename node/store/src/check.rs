@@ -20,6 +20,7 @@ use serde::de::DeserializeOwned;
 
 use super::{
     agent_row::decode_agent,
+    entities::totals_name,
     file::{DATABASE_FILE, OpenStoreError, storage},
     index::{INDEX, index_row},
     medium::{FileMedium, Verify},
@@ -27,9 +28,10 @@ use super::{
     replay::open_offline,
     requests::RequestRow,
     tables::{
-        AGENTS, DEAD, KV, MESSAGES, META, MessageRow, PENDING, REQUESTS, USAGE, UsageRow, decode,
-        message_key, raw, split_dead_key, split_pending_key, split_stamp,
+        AGENTS, DEAD, KV, MESSAGES, META, MessageRow, PENDING, REQUESTS, USAGE, UsageRow, agent_of,
+        decode, message_key, raw, split_dead_key, split_pending_key, split_stamp,
     },
+    totals::{COUNTED, CountedTable, Progress, QUEUE, STORED, Sums, entity_bytes, tenant_of_agent},
 };
 
 /// Findings that are listed; further ones are counted.
@@ -122,6 +124,57 @@ fn check_database(mut database: Database, report: &mut Report) -> Result<(), Sto
             }
             Err(error) => report.add(error),
         }
+    }
+    // A damaged row makes them differ too.
+    if report.wrong == 0 {
+        check_totals(&txn, report)?;
+    }
+    Ok(())
+}
+
+/// Checks that the running totals are those of the rows, once all rows were counted.
+fn check_totals(txn: &ReadTransaction, report: &mut Report) -> Result<(), StorageError> {
+    let (meta, mut sums) = (txn.open_table(META).map_err(storage)?, Sums::default());
+    let progress = meta.get(COUNTED)?;
+    if progress.and_then(|row| read("meta", row.value(), report)) != Some(Progress::All) {
+        return Ok(());
+    }
+    for (table, counted) in [(PENDING, CountedTable::Pending), (DEAD, CountedTable::Dead)] {
+        for row in txn.open_table(table).map_err(storage)?.iter()? {
+            let (key, row) = row?;
+            sums.count_row(counted, key.value(), row.value(), true);
+        }
+    }
+    for row in txn.open_table(REQUESTS).map_err(storage)?.iter()? {
+        let (key, row) = row?;
+        sums.count_row(CountedTable::Requests, key.value(), row.value(), true);
+    }
+    let usage = txn.open_table(USAGE).map_err(storage)?;
+    for row in txn.open_table(AGENTS).map_err(storage)?.iter()? {
+        let (agent, row) = row?;
+        let own = usage.get(agent.value())?;
+        let own = own.and_then(|row| UsageRow::decode(row.value()).ok());
+        let entities = meta.get(totals_name(agent_of(agent.value())).as_str())?;
+        let entities = entities.and_then(|row| read("meta", row.value(), report));
+        let bytes = own.unwrap_or_default().bytes + entity_bytes(entities.unwrap_or_default());
+        if let Some(tenant) = tenant_of_agent(row.value()) {
+            sums.count_state(&tenant, bytes, true);
+        }
+    }
+    let mut expected = sums.into_rows();
+    for prefix in [QUEUE, STORED] {
+        for row in meta.range(prefix..format!("{prefix}~").as_str())? {
+            let (name, row) = row?;
+            if expected.remove(name.value()).as_deref() != Some(row.value()) {
+                report.add(format_args!(
+                    "the total {:?} is not that of its rows",
+                    name.value()
+                ));
+            }
+        }
+    }
+    for name in expected.keys() {
+        report.add(format_args!("the total {name:?} is missing"));
     }
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! Dead letters, as operators search, replay and delete them. `letters` and `read_letters` do the work.
 
-use std::sync::{Arc, atomic::Ordering};
+use std::sync::Arc;
 
 use caxton_actors::{
     envelope::Envelope,
@@ -10,7 +10,7 @@ use caxton_capabilities::{Address, AgentId, EntityId, MessageId, Name, TenantId}
 use futures_util::future::BoxFuture;
 
 use super::{
-    handle::{Source, StoredLedger},
+    handle::StoredLedger,
     queue::WAITING_MAX,
     store::SMALL_BYTES,
     tables::{agent_key, message_key},
@@ -181,17 +181,6 @@ impl StoredLedger {
         self.read(|reader| reader.dead_letter_count())
     }
 
-    /// How many dead letters were deleted because there were too many, since the store was created.
-    #[must_use]
-    pub fn dead_letters_dropped(&self) -> u64 {
-        match &self.source {
-            Source::Node(shared) => shared.dropped.load(Ordering::Acquire),
-            Source::Partition(_) | Source::View(_) => {
-                self.read(|reader| reader.dropped_count()).unwrap_or(0)
-            }
-        }
-    }
-
     /// The number of durable messages that an agent has not handled yet, counted up to 100,000 or 512 MiB.
     ///
     /// # Errors
@@ -206,14 +195,6 @@ impl StoredLedger {
     /// The store cannot be read.
     pub fn waiting_in_shard(&self, shard: AgentId) -> Result<u64, LedgerError> {
         self.read(|reader| reader.waiting_in_shard(shard))
-    }
-
-    /// The disk space that its idempotency keys count as.
-    ///
-    /// # Errors
-    /// The store cannot be read.
-    pub fn idempotency_bytes(&self) -> Result<u64, LedgerError> {
-        Ok(self.read(|reader| reader.key_count())? * crate::KEY_DISK_BYTES)
     }
 
     /// Deletes the dead letter of a message and returns it as it was stored; `None` if the message has none.

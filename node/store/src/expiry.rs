@@ -4,7 +4,7 @@
 //!
 //! | queue | ids | an id leaves | when the queue is full |
 //! |---|---|---|---|
-//! | `keys` | made from a client's idempotency key | after the window | new keys are refused |
+//! | `keys` | made from a client's idempotency key | after the window, with its reply | it has no limit: the keys count towards their tenant's total |
 //! | `settled` | all others | after the window | the oldest leave earlier |
 //!
 //! The order of `messages` cannot serve for this, because many ids are hashes. A queue is a run of numbered rows in `meta`,
@@ -12,7 +12,7 @@
 
 use std::mem;
 
-use caxton_actors::ports::{LedgerError, has_client_key};
+use caxton_actors::ports::has_client_key;
 use caxton_capabilities::MessageId;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -20,31 +20,27 @@ use uuid::Uuid;
 use super::{
     read::{ReadError, Reader},
     tables::{IdKey, MessageRow, decode, encode},
-    transaction::{Applied, Failure, Group, StoredMessage},
+    transaction::{Applied, Failure, Group},
 };
 
 /// Ids that one group deletes beyond those that it adds. It takes a few milliseconds, which an operation may have to wait.
 pub(super) const BATCH_ROWS: usize = 4_096;
 
-/// The disk space that an idempotency key counts as: its rows in `messages`, `requests` and the queue, in pages that are
-/// two thirds full.
-pub const KEY_DISK_BYTES: u64 = 320;
-
 /// Times that are further in the future are from a clock that was ahead.
-pub(super) const AHEAD_MS: u64 = 60_000;
+const AHEAD_MS: u64 = 60_000;
 
-pub(super) const KEYS: &str = "keys";
+const KEYS: &str = "keys";
 const SETTLED: &str = "settled";
 
 /// The row of `meta` with the name of a queue.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
-pub(super) struct Queue {
+struct Queue {
     /// The number of its oldest batch.
     head: u64,
     /// The number of its next batch.
     tail: u64,
     /// The ids in all its batches.
-    pub(super) len: u64,
+    len: u64,
 }
 
 /// The ids that one group has settled.
@@ -108,17 +104,6 @@ impl Group<'_> {
     pub(super) fn put_settled(&mut self, id: &IdKey, row: MessageRow) -> Applied<()> {
         self.messages.insert(id, &encode(&row)?)?;
         self.settled_now.push(*id);
-        Ok(())
-    }
-
-    /// Refuses a message with a new idempotency key if there is no space to remember it.
-    pub(super) fn refuse_new_key(&self, new: &StoredMessage) -> Applied<()> {
-        if is_client_key(&new.id)
-            && self.queue(KEYS)?.len >= self.bounds.keys_max
-            && self.messages.get(&new.id)?.is_none()
-        {
-            return Err(LedgerError::KeysFull.into());
-        }
         Ok(())
     }
 

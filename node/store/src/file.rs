@@ -18,9 +18,8 @@ use super::{
     medium::{LOG_FOLDER, Medium, Verify},
     recent::create_tables,
     tables::{
-        FORMAT, FORMAT_WITHOUT_LOG, FORMAT_WITHOUT_QUEUES, META, META_DROPPED, META_FORMAT,
-        META_GROUPS, META_ID, META_NEXT_SEQUENCE, META_REQUEST_BYTES, RowError, StoreId, decode,
-        encode,
+        FORMAT, FORMAT_WITHOUT_LOG, FORMAT_WITHOUT_QUEUES, FORMAT_WITHOUT_TOTALS, META,
+        META_FORMAT, META_GROUPS, META_ID, META_NEXT_SEQUENCE, RowError, StoreId, decode, encode,
     },
     transaction::Counters,
 };
@@ -278,7 +277,7 @@ fn read_state(database: &Database) -> Result<State, DatabaseError> {
     };
     let id = match number(META_FORMAT)? {
         Some(found)
-            if [FORMAT, FORMAT_WITHOUT_QUEUES]
+            if [FORMAT, FORMAT_WITHOUT_TOTALS, FORMAT_WITHOUT_QUEUES]
                 .map(u64::from)
                 .contains(&found) =>
         {
@@ -300,9 +299,7 @@ pub(super) fn read_counters(
     Ok(Counters {
         // Sequences start at 1, so that 0 is before all of them.
         next_sequence: number(META_NEXT_SEQUENCE)?.unwrap_or(1),
-        dropped: number(META_DROPPED)?.unwrap_or(0),
         groups: number(META_GROUPS)?.unwrap_or(0),
-        request_bytes: number(META_REQUEST_BYTES)?.unwrap_or(0),
     })
 }
 

@@ -8,10 +8,10 @@ use caxton_actors::{
     ports::{
         Acceptance, AgentRecord, DeadLetter, Deletion, Early, EntityPage, EntityQuery,
         EntityRecord, EntityRef, EntityTotals, KeyedRequest, Ledger, LedgerError, Mark, Pending,
-        Settlement, has_idempotency_key, remote::OutboxId,
+        QueueSize, Settlement, TenantStorage, has_idempotency_key, remote::OutboxId,
     },
 };
-use caxton_capabilities::{AgentId, ConversationId, EntityId, MessageId, Name, Topic};
+use caxton_capabilities::{AgentId, ConversationId, EntityId, MessageId, Name, TenantId, Topic};
 use futures_util::future::BoxFuture;
 
 use super::{
@@ -25,6 +25,7 @@ use super::{
     requests::{RequestRow, StoredReply},
     store::{KEY_BYTES_MAX, SMALL_BYTES},
     tables::{MessageRow, agent_key, agent_of, encode_sized, message_key},
+    totals::entity_bytes,
     transaction::{LetterRow, MarkRow, SettlementRow, StoredMessage},
     uncommitted::Uncommitted,
 };
@@ -190,8 +191,19 @@ impl Ledger for StoredLedger {
     }
 
     fn kept_bytes(&self, agent: AgentId) -> Result<u64, LedgerError> {
-        let entities = self.entity_totals(agent)?;
-        Ok(self.usage(agent)?.bytes + entities.bytes + entities.count * EntityRecord::BYTES)
+        Ok(self.usage(agent)?.bytes + entity_bytes(self.entity_totals(agent)?))
+    }
+
+    fn tenant_storage(&self, tenant: &TenantId) -> TenantStorage {
+        match &self.source {
+            Source::Node(shared) => shared.metered.meter.of(tenant),
+            Source::Partition(leading) => leading.meter().of(tenant),
+            Source::View(_) => TenantStorage::default(),
+        }
+    }
+
+    fn queue_size(&self, queue: AgentId) -> Result<QueueSize, LedgerError> {
+        self.read(|reader| reader.queue_size(queue))
     }
 
     fn entity(&self, entity: &EntityRef) -> Result<Option<EntityRecord>, LedgerError> {

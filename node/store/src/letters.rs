@@ -12,10 +12,8 @@ use uuid::Builder;
 
 use super::{
     dead_letters::Replayed,
-    tables::{
-        IdKey, MessageRow, PairKey, dead_key, decode, encode, is_outbox_key, pending_key,
-        split_dead_key,
-    },
+    tables::{IdKey, MessageRow, PairKey, dead_key, decode, encode, is_outbox_key, pending_key},
+    totals::CountedTable,
     transaction::{Applied, Group, LetterRow},
 };
 
@@ -38,36 +36,26 @@ impl Group<'_> {
         }
     }
 
-    /// Writes a dead letter and its message's row, and deletes the oldest letters if there are too many.
+    /// Writes a dead letter and its message's row. It stays until it is replayed or purged.
     pub(super) fn put_letter(&mut self, letter: &LetterRow) -> Applied<()> {
         let row = encode(&MessageRow::Dead {
             at_ms: letter.at_ms,
             sequence: self.take_sequence(),
         })?;
         self.messages.insert(&letter.id, row.as_slice())?;
-        self.dead.insert(
-            &dead_key(letter.at_ms, &letter.id),
-            letter.letter.as_slice(),
-        )?;
-        self.drop_oldest_letters()
-    }
-
-    fn drop_oldest_letters(&mut self) -> Applied<()> {
-        while self.dead.len() > self.bounds.dead_letters_max {
-            let Some(oldest) = self.dead.pop_first()? else {
-                break;
-            };
-            let (_, id) = split_dead_key(&oldest);
-            self.drop_message(&id)?;
-        }
+        let key = dead_key(letter.at_ms, &letter.id);
+        let before = self.dead.insert(&key, &letter.letter)?;
+        let before = before.as_ref().map(|before| before.value());
+        (self.totals).replace(CountedTable::Dead, &key, before, Some(&letter.letter));
         Ok(())
     }
 
-    /// Records that there is no space for the dead letter of a message.
-    fn drop_message(&mut self, id: &IdKey) -> Applied<()> {
-        self.mark_dropped(id)?;
-        self.counters.dropped += 1;
-        Ok(())
+    /// Deletes a row of `dead-letters`, and returns whether it existed. Only this and [`Self::put_letter`] may change that table.
+    pub(super) fn remove_letter(&mut self, key: &PairKey) -> Applied<bool> {
+        let before = self.dead.remove(key)?;
+        let before = before.as_ref().map(|before| before.value());
+        self.totals.replace(CountedTable::Dead, key, before, None);
+        Ok(before.is_some())
     }
 
     fn mark_dropped(&mut self, id: &IdKey) -> Applied<()> {
@@ -91,7 +79,7 @@ impl Group<'_> {
         let Some((key, letter)) = self.letter(id)? else {
             return Ok(None);
         };
-        self.dead.remove(&key)?;
+        self.remove_letter(&key)?;
         self.mark_dropped(id)?;
         Ok(Some(letter))
     }
@@ -108,7 +96,7 @@ impl Group<'_> {
         let mut purged = 0;
         for (id, at_ms) in found {
             self.mark_dropped(&id)?;
-            if self.dead.remove(&dead_key(at_ms, &id))?.is_some() {
+            if self.remove_letter(&dead_key(at_ms, &id))? {
                 purged += 1;
             }
         }
@@ -149,7 +137,7 @@ impl Group<'_> {
             attempts: 1,
         })?;
         let body = encode(&envelope)?;
-        self.dead.remove(&key)?;
+        self.remove_letter(&key)?;
         if is_renamed {
             self.put_settled(id, passed_on)?;
             self.take_sequence();
@@ -187,10 +175,11 @@ impl Group<'_> {
         at_ms: u64,
         attempts: u32,
     ) -> Applied<()> {
-        let Some(body) = self.pending.remove(key)? else {
+        let Some(body) = self.pending.get(key)? else {
             return Ok(());
         };
         let envelope: Envelope = decode("pending", body.value())?;
+        self.remove_pending(key)?;
         let id = *envelope.id.uuid().as_bytes();
         let cause = envelope
             .entity()
@@ -203,14 +192,7 @@ impl Group<'_> {
             kind: REMOVED_KIND.into(),
             reason,
         };
-        let row = letter_row(id, &letter)?;
-        if let Some(reserve) = &mut self.reserve {
-            match reserve.checked_sub(row.letter.len()) {
-                Some(rest) => *reserve = rest,
-                None => return self.drop_message(&id),
-            }
-        }
-        self.put_letter(&row)
+        self.put_letter(&letter_row(id, &letter)?)
     }
 }
 

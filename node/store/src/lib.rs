@@ -10,6 +10,8 @@
 //!   that the database does not contain yet.
 //! - `transaction`: the tables of a group; `messages`, `agent_keys`, `usage`, `letters`: the changes of each operation to them;
 //!   `expiry`: deletes old message ids; `removed`: messages in flight to an agent that was removed.
+//! - `totals`: what each tenant stores in a ledger, and the size of each queue; `meter`: the sum over all ledgers of a node.
+//! - `restored`: which remembered ids a restore makes void.
 //! - `entities`: the records and indexes of entities; `index`: finds keys without their agent or entity.
 //! - `requests`: requests with an idempotency key and their replies; `outboxes`: messages for other ledgers; `arrivals`: the last
 //!   messages from those.
@@ -68,6 +70,7 @@ mod local;
 pub mod log;
 mod medium;
 mod messages;
+mod meter;
 mod moving;
 mod opening;
 mod options;
@@ -83,10 +86,12 @@ mod removed;
 mod replay;
 mod requests;
 mod reserve;
+mod restored;
 mod saved_checksums;
 mod sealing;
 mod store;
 mod tables;
+mod totals;
 mod transaction;
 mod uncommitted;
 mod upgrade;
@@ -107,11 +112,11 @@ pub use dead_letters::{
 };
 pub use departure::Departure;
 pub use entities::{EntityPart, SavedEntity};
-pub use expiry::KEY_DISK_BYTES;
 pub use export::{ExportError, Row, export};
 pub use file::{DATABASE_FILE, OpenStoreError};
 pub use handle::StoredLedger;
 pub use keys::{KvExpected, KvWritten};
+pub use meter::StorageMeter;
 pub use moving::{StagedAgent, UNNUMBERED};
 pub use opening::Watch;
 pub use options::Options;

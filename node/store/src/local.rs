@@ -16,7 +16,7 @@ use std::{
     path::PathBuf,
     sync::{
         Arc, PoisonError, RwLock,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicBool, Ordering},
     },
     time::Duration,
 };
@@ -31,6 +31,7 @@ use super::{
     file::storage,
     log::{GroupId, Log, LogError, Record},
     medium::Medium,
+    meter::MeteredLedger,
     queue::{Job, Queue},
     recent::{OpenDatabase, Tables},
     transaction::Counters,
@@ -42,7 +43,7 @@ pub(super) use saver::Saver;
 pub(super) use saving::Unsaved;
 pub(super) use space::FreePages;
 
-/// One group can fill this part of the reserve of a full disk with dead letters: a quarter.
+/// One operation can fill this part of the reserve of a full disk with dead letters: a quarter.
 const RESERVE_LETTER_SHARE: u64 = 4;
 
 /// The state of the database for readers and the writer.
@@ -61,8 +62,7 @@ pub(super) struct Shared {
     pub(super) queue: Arc<Queue>,
     /// Why the last group was not committed; `None` while writes succeed.
     pub(super) trouble: RwLock<Option<Arc<str>>>,
-    /// Number of dead letters that were deleted because there were too many.
-    pub(super) dropped: AtomicU64,
+    pub(super) metered: MeteredLedger,
     /// Whether the writer must find out if the database still works.
     pub(super) has_failed_read: AtomicBool,
     /// Whether the last attempt to reopen the database has failed.
@@ -203,7 +203,7 @@ impl Local {
             self.counters = *counters;
             self.unsaved.add(entry.len());
             self.use_free_pages(entry.len());
-            (self.shared.dropped).store(counters.dropped, Ordering::Release);
+            self.shared.metered.follow(entry);
         }
         if self.pause.take().is_some() {
             tracing::info!("the store accepts writes again");

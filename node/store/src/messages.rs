@@ -4,7 +4,7 @@ use caxton_actors::ports::{Acceptance, LedgerError};
 
 use super::{
     removed::Diversion,
-    tables::{IdKey, MessageRow, agent_key, decode, encode, pending_key},
+    tables::{IdKey, MessageRow, agent_key, dead_key, decode, encode, pending_key},
     transaction::{Applied, Group, MarkRow, SettlementRow, StoredMessage},
 };
 
@@ -15,12 +15,6 @@ const LOST: &str = "the message was not stored, because an earlier write has fai
 impl Group<'_> {
     /// Stores a message, once for each id.
     pub(super) fn accept(&mut self, new: &StoredMessage) -> Applied<Acceptance> {
-        self.refuse_new_key(new)?;
-        self.accept_acknowledged(new)
-    }
-
-    /// The same for a message that another ledger has acknowledged, whose key is never refused.
-    pub(super) fn accept_acknowledged(&mut self, new: &StoredMessage) -> Applied<Acceptance> {
         self.refuse_on_full_disk()?;
         self.refuse_removed(&new.agent)?;
         self.take_in(new)
@@ -36,12 +30,19 @@ impl Group<'_> {
         })?;
         // One operation instead of a lookup and an insert, because duplicates are rare.
         if let Some(known) = self.messages.insert(&new.id, &row)? {
-            self.messages.insert(&new.id, known.value())?;
-            let known: Result<MessageRow, _> = decode(MESSAGES_NAME, known.value());
-            return Ok(Acceptance {
-                sequence: known.map_or(0, MessageRow::sequence),
-                duplicate: true,
-            });
+            let state = decode(MESSAGES_NAME, known.value()).ok();
+            let sequence = state.map_or(0, MessageRow::sequence);
+            let is_settled = !matches!(state, Some(MessageRow::Pending { .. }) | None);
+            if !is_settled || !self.is_void(new, sequence)? {
+                self.messages.insert(&new.id, known.value())?;
+                return Ok(Acceptance {
+                    sequence,
+                    duplicate: true,
+                });
+            }
+            if let Some(MessageRow::Dead { at_ms, .. }) = state {
+                self.remove_letter(&dead_key(at_ms, &new.id))?;
+            }
         }
         self.put_pending(&pending_key(&mailbox, sequence), new.envelope.as_slice())?;
         self.create_receiver(&new.agent, new.entity.as_ref())?;
@@ -74,12 +75,12 @@ impl Group<'_> {
                 }
             }
         }
-        // A remote agent chooses keys too.
-        for new in &settlement.outgoing {
-            self.refuse_new_key(new)?;
-        }
         let diversions = self.diversions(&settlement.outgoing)?;
-        let usage = self.usage_after(&settlement.agent, &settlement.writes)?;
+        let usage = match &settlement.mark {
+            // Its journal gains a last entry. Without the journal, a replay would repeat the calls of the message.
+            MarkRow::Dead(_) => self.usage_change(&settlement.agent, &settlement.writes)?,
+            _ => self.usage_after(&settlement.agent, &settlement.writes)?,
+        };
         let before = Acceptance {
             sequence: 0,
             duplicate: true,

@@ -43,6 +43,7 @@ pub const UNNUMBERED: u64 = 0;
 
 /// Bytes of rows that one transaction deletes or turns into dead letters.
 const PART_BYTES: usize = 4 << 20;
+const PART_BYTES_MIN: usize = 64 << 10;
 
 /// What a row counts besides its content, which limits their number to 16,384.
 pub(super) const ROW_BYTES: usize = 256;
@@ -263,7 +264,7 @@ impl StoredLedger {
     ) -> BoxFuture<'static, Result<u64, LedgerError>> {
         let (agent, ledger) = (agent_key(agent), self.clone());
         let removed = self.submit(SMALL_BYTES, WAITING_MAX, move |group| {
-            group.agents.remove(&agent)?;
+            group.put_agent_row(&agent, None)?;
             group.removed_now.push(agent);
             let is_done = group.delete_part(&agent, remains)?;
             Ok((group.take_sequence(), is_done))
@@ -330,19 +331,25 @@ impl Group<'_> {
     fn begin_clearing(&mut self, agent: &IdKey, attempt: u64, letters: &[IdKey]) -> Applied<()> {
         for id in letters {
             if let Ok(Some(MessageRow::Dead { at_ms, .. })) = self.message(id) {
-                self.dead.remove(&dead_key(at_ms, id))?;
-                self.messages.remove(id)?;
+                self.remove_letter(&dead_key(at_ms, id))?;
+                self.forget_moved(id)?;
             }
         }
         self.put_meta(&staged_name(agent), &stamped(self.now_ms, &[]))?;
         self.set_phase(agent, attempt, Phase::Clearing)
     }
 
+    /// Deletes the id of a message that another ledger has. No queue has it, so its request would never expire.
+    fn forget_moved(&mut self, id: &IdKey) -> Applied<()> {
+        self.messages.remove(id)?;
+        self.remove_request(id)
+    }
+
     fn stage(&mut self, agent: &IdKey, attempt: u64) -> Applied<()> {
         let row = self.agents.get(agent)?.ok_or(LedgerError::AgentRemoved)?;
         let (_, record) = split_stamp("agents", row.value())?;
         self.put_meta(&staged_name(agent), &stamped(self.now_ms, record))?;
-        self.agents.remove(agent)?;
+        self.put_agent_row(agent, None)?;
         self.removed_now.push(*agent);
         self.set_phase(agent, attempt, Phase::Leaving)
     }
@@ -359,7 +366,7 @@ impl Group<'_> {
         self.removed_now.retain(|removed| removed != agent);
         self.returned_now.push(*agent);
         let sequence = self.take_sequence();
-        self.agents.insert(agent, &stamped(sequence, record))?;
+        self.put_agent_row(agent, Some(&stamped(sequence, record)))?;
         Ok(sequence)
     }
 
@@ -368,7 +375,9 @@ impl Group<'_> {
         if self.agents.get(agent)?.is_some() {
             return Ok(true);
         }
-        let mut room = PART_BYTES;
+        // On a full disk the dead letters of one part must fit into the log.
+        let mut room =
+            (self.reserve).map_or(PART_BYTES, |bytes| bytes.clamp(PART_BYTES_MIN, PART_BYTES));
         Ok(self.delete_rows(agent, u64::MAX, remains, &mut room)?
             && self.delete_entities(agent, remains, &mut room)?)
     }
@@ -412,7 +421,7 @@ impl Group<'_> {
                 self.dead_letter_removed(&key, at_ms, attempts)?;
             } else {
                 self.remove_pending(&key)?;
-                self.messages.remove(&id)?;
+                self.forget_moved(&id)?;
             }
         }
         for key in keys {
@@ -438,6 +447,9 @@ impl Group<'_> {
         if matches!(part, AgentPart::Begin) {
             if attempt == UNNUMBERED || attempt > progress.attempt {
                 self.begin_clearing(agent, attempt, &progress.letters)?;
+                if attempt == UNNUMBERED {
+                    self.begin_restore(agent)?;
+                }
             } else if !is_same {
                 return Err(conflict(OTHER_ATTEMPT).into());
             }
@@ -452,6 +464,11 @@ impl Group<'_> {
         }
         let letters_before = progress.letters.len();
         self.import_part(agent, part, &mut progress.letters)?;
+        if attempt == UNNUMBERED
+            && let Some(record) = part.to_record()
+        {
+            self.end_restore(agent, &record.address)?;
+        }
         if progress.phase == Phase::Clearing || progress.letters.len() > letters_before {
             progress.phase = Phase::Arriving;
             self.put_progress(agent, &progress)?;

@@ -21,6 +21,7 @@ use super::{
         IdKey, PairKey, after_agent, agent_key, agent_of, is_outbox_key, pending_key, raw,
         split_pending_key,
     },
+    totals::CountedTable,
     transaction::Group,
 };
 
@@ -54,9 +55,11 @@ fn index_row(key: &PairKey, row: &[u8]) -> Option<String> {
 }
 
 impl Group<'_> {
-    /// Adds a message to those that wait for an agent, or in an outbox.
+    /// Adds a message to those that wait for an agent, or in an outbox. Only this and [`Self::remove_pending`] may change that table.
     pub(super) fn put_pending(&mut self, key: &PairKey, row: &[u8]) -> Result<(), StorageError> {
-        self.pending.insert(key, row)?;
+        let before = self.pending.insert(key, row)?;
+        let before = before.as_ref().map(|before| before.value());
+        (self.totals).replace(CountedTable::Pending, key, before, Some(row));
         if let Some(name) = index_row(key, row) {
             self.meta.insert(&name, &[])?;
         }
@@ -64,8 +67,11 @@ impl Group<'_> {
     }
 
     pub(super) fn remove_pending(&mut self, key: &PairKey) -> Result<(), StorageError> {
-        let row = self.pending.remove(key)?;
-        if let Some(name) = row.and_then(|row| index_row(key, row.value())) {
+        let Some(row) = self.pending.remove(key)? else {
+            return Ok(());
+        };
+        (self.totals).replace(CountedTable::Pending, key, Some(row.value()), None);
+        if let Some(name) = index_row(key, row.value()) {
             self.meta.remove(&name)?;
         }
         Ok(())

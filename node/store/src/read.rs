@@ -12,16 +12,14 @@ use caxton_capabilities::{AgentId, MessageId};
 use redb::StorageError;
 
 use super::{
-    expiry::{KEYS, Queue},
     file::damage,
     handle::StoredLedger,
     letters::REMOVED_KIND,
     recent::{Draft, Drafts, Excerpt, Keys, Lookup, Order, Table, TableKey, Tables},
     requests::RequestRow,
     tables::{
-        IdKey, META_DROPPED, MessageRow, NODE_PREFIX, PairKey, RowError, UsageRow, agent_key,
-        decode, is_outbox_key, kv_key, message_key, pending_key, raw, split_pending_key,
-        split_stamp,
+        IdKey, MessageRow, NODE_PREFIX, PairKey, RowError, UsageRow, agent_key, decode,
+        is_outbox_key, kv_key, message_key, pending_key, raw, split_pending_key, split_stamp,
     },
     usage::{COUNTED_KEYS_MAX, is_entity, keys_of},
 };
@@ -288,8 +286,14 @@ impl Reader<'_> {
         };
         let row: RequestRow = decode("requests", row.value())?;
         let mut found = row.request()?;
+        let state = self.message(request)?;
+        if let Some(settled) = state.filter(|state| !matches!(state, MessageRow::Pending { .. }))
+            && self.is_void(&found.receiver, settled.sequence())?
+        {
+            return Ok(None);
+        }
         if found.reply.is_none() {
-            match self.message(request)? {
+            match state {
                 // No reaction has ended it, so no answer was stored.
                 Some(MessageRow::Dead { .. }) => {
                     let letter = self.dead_letter(request)?;
@@ -302,13 +306,6 @@ impl Reader<'_> {
             }
         }
         Ok(Some(found))
-    }
-
-    /// The number of idempotency keys of settled messages.
-    pub(super) fn key_count(&self) -> Result<u64, ReadError> {
-        let found = self.select(|tables| tables.meta.lookup(KEYS.to_owned()))?;
-        let queue = found.row()?.map(|row| decode::<Queue>("meta", row.value()));
-        Ok(queue.transpose()?.unwrap_or_default().len)
     }
 
     /// A key of `agent`.
@@ -430,13 +427,6 @@ impl Reader<'_> {
     /// The number of dead letters.
     pub(super) fn dead_letter_count(&self) -> Result<u64, ReadError> {
         self.select(|tables| tables.dead.len())
-    }
-
-    /// The number of dead letters that were deleted because there were too many.
-    pub(super) fn dropped_count(&self) -> Result<u64, ReadError> {
-        let found = self.select(|tables| tables.meta.lookup(META_DROPPED.to_owned()))?;
-        let count = found.row()?.map(|row| decode("meta", row.value()));
-        Ok(count.transpose()?.unwrap_or(0))
     }
 
     /// The names of the node's own values that start with `prefix`.

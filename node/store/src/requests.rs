@@ -1,8 +1,8 @@
 //! Requests with an idempotency key: where they belong, and their first reply, for callers that repeat them.
 //!
-//! They are kept as long as the ids of settled messages, but at most [`Bounds`](super::transaction::Bounds)
-//! `request_bytes_max` of them: then the oldest are deleted. Of a request with a client's key only the reply is deleted
-//! then. The rest tells a repetition from another message with the same key, and goes with the key (`expiry`).
+//! A request with a client's key is deleted with that key, a window after the end of its message (`expiry`). One whose key a node has
+//! made is deleted when that node no longer waits, or a window after its acceptance. Nothing is deleted for lack of room: the rows
+//! count towards the total of the receiver's tenant.
 
 use std::sync::Arc;
 
@@ -11,13 +11,14 @@ use caxton_capabilities::{ConversationId, Digest, Principal, TraceId};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    expiry::{AHEAD_MS, BATCH_ROWS, is_client_key},
+    expiry::{BATCH_ROWS, is_client_key},
     recent::Order,
     tables::{IdKey, PairKey, RowError, dead_key, decode, encode_sized, raw, split_dead_key},
+    totals::CountedTable,
     transaction::{Applied, Group},
 };
 
-/// Stands in the place of a deleted reply. No envelope begins with it.
+/// Stands in the place of a reply that an earlier release has deleted for lack of room. No envelope begins with it.
 const DELETED: u8 = 0;
 
 /// The usual size of a row without its reply.
@@ -26,8 +27,8 @@ const ROW_BYTES: usize = 192;
 /// The row of a request.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(super) struct RequestRow {
-    /// When it was accepted, in milliseconds since the Unix epoch; 0 until it is stored. `remembered_ms` reads only this
-    /// field, which MUST be the first.
+    /// When it was accepted, in milliseconds since the Unix epoch; 0 until it is stored. `remembered_ms` and `totals` read only
+    /// the first four fields, which MUST keep their places.
     at_ms: u64,
     conversation: ConversationId,
     trace: TraceId,
@@ -96,12 +97,11 @@ impl Group<'_> {
             at_ms: self.now_ms,
             ..request.clone()
         };
-        if !row.is_reply_deleted() {
+        if !is_client_key(id) {
             self.request_times
                 .insert(&dead_key(row.at_ms, id), [].as_slice())?;
         }
-        self.put_request(id, &row)?;
-        self.drop_excess_requests()
+        self.put_request(id, &row)
     }
 
     /// Stores the first reply to a request.
@@ -113,8 +113,7 @@ impl Group<'_> {
         match self.remembered(id)? {
             Some(row) if row.reply.is_empty() && row.conversation == reply.conversation => {
                 let reply = reply.envelope.clone();
-                self.put_request(id, &RequestRow { reply, ..row })?;
-                self.drop_excess_requests()
+                self.put_request(id, &RequestRow { reply, ..row })
             }
             Some(_) | None => Ok(()),
         }
@@ -123,10 +122,6 @@ impl Group<'_> {
     /// Deletes the reply to a request that is delivered again.
     pub(super) fn forget_reply(&mut self, id: &IdKey) -> Applied<()> {
         match self.remembered(id)? {
-            Some(row) if row.is_reply_deleted() => {
-                let reply = Vec::new();
-                self.remember(id, &RequestRow { reply, ..row })
-            }
             Some(row) => {
                 let reply = Vec::new();
                 self.put_request(id, &RequestRow { reply, ..row })
@@ -161,31 +156,6 @@ impl Group<'_> {
         Ok(())
     }
 
-    fn drop_excess_requests(&mut self) -> Applied<()> {
-        while self.counters.request_bytes > self.bounds.request_bytes_max {
-            let Some(next) = self.pop_request_time()? else {
-                self.counters.request_bytes = 0; // Nothing is left, whatever the counter says.
-                break;
-            };
-            self.forget_request(&next)?;
-        }
-        Ok(())
-    }
-
-    /// Removes the time of the request to delete next: the oldest one, unless the clock was ahead. Its requests would stay
-    /// until that time, and each new one would be deleted at once.
-    fn pop_request_time(&mut self) -> Applied<Option<PairKey>> {
-        let newest = self.request_times.first(Order::Descending)?;
-        let horizon_ms = self.now_ms.saturating_add(AHEAD_MS);
-        if let Some(newest) = newest
-            && split_dead_key(&newest).0 > horizon_ms
-        {
-            self.request_times.remove(&newest)?;
-            return Ok(Some(newest));
-        }
-        Ok(self.request_times.pop_first()?)
-    }
-
     /// The row of a request. An unreadable one is treated as missing: `check` reports it.
     fn remembered(&self, id: &IdKey) -> Applied<Option<RequestRow>> {
         let row = self.requests.get(id)?;
@@ -205,9 +175,8 @@ impl Group<'_> {
     fn put_request(&mut self, id: &IdKey, row: &RequestRow) -> Applied<()> {
         let row = encode_sized(row, ROW_BYTES + row.reply.len())?;
         let before = self.requests.insert(id, row.as_slice())?;
-        let before = before.map_or(0, |before| size(before.value()));
-        self.counters.request_bytes =
-            (self.counters.request_bytes + size(&row)).saturating_sub(before);
+        let before = before.as_ref().map(|before| before.value());
+        (self.totals).replace(CountedTable::Requests, id, before, Some(&row));
         self.changed = true;
         Ok(())
     }
@@ -219,31 +188,17 @@ impl Group<'_> {
         if self.remembered_ms(&id)?.is_some_and(|newer| newer != at_ms) {
             return Ok(());
         }
-        let is_key_kept = is_client_key(&id) && self.messages.get(&id)?.is_some();
-        if is_key_kept && let Some(row) = self.remembered(&id)? {
-            let reply = vec![DELETED];
-            return self.put_request(&id, &RequestRow { reply, ..row });
+        // Earlier releases have written times for the keys of clients too.
+        if is_client_key(&id) && self.messages.get(&id)?.is_some() {
+            return Ok(());
         }
         self.remove_request(&id)
     }
 
     pub(super) fn remove_request(&mut self, id: &IdKey) -> Applied<()> {
         if let Some(row) = self.requests.remove(id)? {
-            let bytes = size(row.value());
-            self.counters.request_bytes = self.counters.request_bytes.saturating_sub(bytes);
+            (self.totals).replace(CountedTable::Requests, id, Some(row.value()), None);
         }
         Ok(())
     }
-}
-
-/// The size of a row with its keys. One whose reply was deleted counts as a part of its idempotency key instead.
-fn size(row: &[u8]) -> u64 {
-    /// The keys of both tables.
-    const KEYS: usize = 16 + 24;
-    // The reply is the last field: its length, and that byte.
-    let is_deleted = |row: RequestRow| row.is_reply_deleted();
-    if row.ends_with(&[1, DELETED]) && decode("requests", row).is_ok_and(is_deleted) {
-        return 0;
-    }
-    u64::try_from(row.len() + KEYS).unwrap_or(u64::MAX)
 }

@@ -5,10 +5,7 @@ use std::{
     fmt, fs,
     ops::Deref,
     path::{Path, PathBuf},
-    sync::{
-        Arc, Mutex, PoisonError, RwLock,
-        atomic::{AtomicBool, AtomicU64},
-    },
+    sync::{Arc, Mutex, PoisonError, RwLock, atomic::AtomicBool},
     thread::{self, JoinHandle},
     time::{Duration, SystemTime},
 };
@@ -22,6 +19,7 @@ use super::{
     local::{Access, FreePages, Local, Saver, Shared, Unsaved},
     log::Log,
     medium::{FileMedium, Medium},
+    meter::{MeteredLedger, StorageMeter},
     opening::Watch,
     options::Options,
     programs::{ProgramError, ProgramFolder},
@@ -131,6 +129,9 @@ impl Store {
             path: folder.to_owned(),
             source,
         })?;
+        let metered = MeteredLedger::new(Arc::new(StorageMeter::on_disk_of(folder.to_owned())));
+        (metered.load(&complete.open.tables))
+            .map_err(|error| file::explain(&path, error.into()))?;
         let (queue, writer) = Queue::new(Uncommitted::new(Arc::clone(&clock), options.bounds()));
         let shared = Arc::new(Shared {
             access: RwLock::new(Access::Open(complete.open)),
@@ -138,7 +139,7 @@ impl Store {
             trouble: RwLock::new(None),
             has_failed_read: AtomicBool::new(false),
             stays_closed: AtomicBool::new(false),
-            dropped: AtomicU64::new(counters.dropped),
+            metered,
         });
         let storage = Local {
             shared: Arc::clone(&shared),
@@ -193,6 +194,12 @@ impl Store {
     #[must_use]
     pub fn ledger(&self) -> Arc<StoredLedger> {
         Arc::new(self.ledger.for_agents())
+    }
+
+    /// What each tenant stores in this store, and in the [copies](super::copies::CopiesFile) that share its disk.
+    #[must_use]
+    pub fn meter(&self) -> Arc<StorageMeter> {
+        Arc::clone(&self.shared.metered.meter)
     }
 
     /// The log of the node. Other groups than [`GroupId::LEDGER`](super::log::GroupId::LEDGER) can use it.

@@ -21,7 +21,9 @@ use uuid::Uuid;
 use super::file::DATABASE_FILE;
 
 /// Version of the store. Increased when an earlier version of Caxton could not read it, or would lose data.
-pub(super) const FORMAT: u32 = 6;
+pub(super) const FORMAT: u32 = 7;
+/// The format of Caxton 0.2, which has no running totals (`totals`). It has the same tables.
+pub(super) const FORMAT_WITHOUT_TOTALS: u32 = 6;
 /// The format of Caxton 0.1, whose settled messages are in no queue (`upgrade`). It has the same tables.
 pub(super) const FORMAT_WITHOUT_QUEUES: u32 = 5;
 /// The format of a store without a log: one of an earlier version, or a new one. It gets its log when it is opened.
@@ -63,10 +65,6 @@ pub(super) const META_FORMAT: &str = "format";
 pub(super) const META_ID: &str = "id";
 /// Row of [`META`]: the next sequence.
 pub(super) const META_NEXT_SEQUENCE: &str = "next-sequence";
-/// Row of [`META`]: number of dead letters that were deleted because there were too many.
-pub(super) const META_DROPPED: &str = "dead-letters-dropped";
-/// Row of [`META`]: size of all rows of [`REQUESTS`].
-pub(super) const META_REQUEST_BYTES: &str = "request-bytes";
 /// Row of [`META`]: number of committed groups, which is the index of the last one in the log; missing before the first.
 pub(super) const META_GROUPS: &str = "groups";
 /// Prefix of the node's own names in [`META`].

@@ -68,11 +68,8 @@ pub(super) fn message(number: u128) -> Envelope {
 const BOUNDS: Bounds = Bounds {
     arrivals_max: 1_024,
     kv_bytes_max: 1_000,
-    dead_letters_max: 10,
     tombstones_max: u64::MAX,
     tombstone_window_ms: 100,
-    keys_max: 2,
-    request_bytes_max: 1_000,
 };
 
 pub(super) fn database() -> OpenDatabase {
@@ -196,20 +193,6 @@ fn is_remembered(group: &Group<'_>, number: u128) -> bool {
 }
 
 #[test]
-fn requests_of_a_clock_that_was_ahead_are_deleted_first() {
-    let mut database = database();
-    at(&mut database, 3_600_000, |group| {
-        for number in 0..50 {
-            remember(group, number);
-        }
-        assert!(!is_remembered(group, 0), "the limit is reached");
-        group.now_ms = 1_000;
-        remember(group, 50);
-        assert!(is_remembered(group, 50));
-    });
-}
-
-#[test]
 fn request_that_is_accepted_again_is_remembered_for_the_whole_window() {
     let mut database = database();
     for now_ms in [1_000, 1_090] {
@@ -261,21 +244,94 @@ fn keyed(number: u8) -> StoredMessage {
 }
 
 #[test]
-fn full_ledger_refuses_new_keys_until_old_ones_expire() {
+fn key_and_its_reply_are_kept_for_a_window_from_the_end_of_their_message() {
     let mut database = database();
-    let mut send = |now_ms, number| {
-        at(&mut database, now_ms, |group| {
-            let new = keyed(number);
-            let is_duplicate = group.accept(&new).ok()?.duplicate;
-            let id = MessageId::from_uuid(Uuid::from_bytes(new.id));
-            group.settle(&done(id)).unwrap();
-            Some(is_duplicate)
-        })
-    };
-    assert_eq!([send(1_000, 1), send(1_050, 2)], [Some(false); 2]);
-    assert_eq!([send(1_100, 3), send(1_100, 1)], [None, Some(true)]);
-    assert_eq!([send(1_101, 3), send(1_101, 3)], [None, Some(false)]);
-    assert_eq!(send(1_101, 2), Some(true));
+    let mut new = keyed(1);
+    let id = MessageId::from_uuid(Uuid::from_bytes(new.id));
+    new.request = Some(RequestRow::of(&Envelope { id, ..message(1) }));
+    at(&mut database, 1_000, |group| group.accept(&new).unwrap());
+    at(&mut database, 5_000, |_| ());
+    at(&mut database, 5_000, |group| {
+        let reply = crate::requests::StoredReply {
+            request: new.id,
+            conversation: message(1).conversation,
+            envelope: encode(&message(2)).unwrap(),
+        };
+        let replies = vec![reply];
+        group
+            .settle(&SettlementRow {
+                replies,
+                ..done(id)
+            })
+            .unwrap()
+    });
+    for (now_ms, expected) in [(5_100, Some(message(2).id)), (5_101, None)] {
+        assert_eq!(is_known(&mut database, now_ms, id), expected.is_some());
+        let row = database.tables.requests.get(&new.id).unwrap();
+        let row = row.map(|row| decode::<RequestRow>("requests", row.value()).unwrap());
+        assert_eq!(
+            row.map(|row| row.request().unwrap().reply.unwrap().id),
+            expected
+        );
+    }
+    let total = database.tables.meta.get(&"stored/acme".to_owned()).unwrap();
+    assert!(total.is_none(), "nothing is left");
+}
+
+/// The rows of `meta` with totals.
+fn totals(open: &mut OpenDatabase) -> Vec<(String, Vec<u8>)> {
+    at(open, 1_000, |group| {
+        let rows = group.meta.range(..).unwrap().map(Result::unwrap);
+        rows.filter(|(name, _)| name.starts_with("stored/") || name.starts_with("queue/"))
+            .map(|(name, row)| (name, row.value().to_vec()))
+            .collect()
+    })
+}
+
+#[test]
+fn messages_of_an_earlier_release_are_counted_while_others_come_and_go() {
+    let rows = 2 * BATCH_ROWS as u128 + 10;
+    let new = |number| crate::ledger::new_message(agent(0), &message(number)).unwrap();
+    let [mut counted, mut earlier] = [database(), database()];
+    for open in [&mut counted, &mut earlier] {
+        at(open, 1_000, |group| group.put_meta("used", &[]).unwrap());
+        at(open, 1_000, |group| {
+            (0..rows).for_each(|number| _ = group.accept(&new(number)).unwrap())
+        });
+    }
+    // As that release left it.
+    let names = totals(&mut earlier).into_iter().map(|(name, _)| name);
+    let names: Vec<_> = names.chain(["counted".to_owned()]).collect();
+    at(&mut earlier, 1_000, |group| {
+        for name in &names {
+            group.changed |= group.meta.remove(name).unwrap().is_some();
+        }
+    });
+    // Each step begins on the stored rows, as after a crash. It settles messages before and behind the counted ones.
+    for step in 0..4 {
+        for open in [&mut counted, &mut earlier] {
+            at(open, 1_000, |group| {
+                group.settle(&done(message(step).id)).unwrap();
+                group.settle(&done(message(rows - 1 - step).id)).unwrap();
+                group.accept(&new(rows + step)).unwrap();
+            });
+        }
+        if step == 0 {
+            let row = |open: &OpenDatabase| {
+                Some(
+                    open.tables
+                        .meta
+                        .get(&"stored/acme".to_owned())
+                        .unwrap()?
+                        .value()
+                        .to_vec(),
+                )
+            };
+            assert_ne!(row(&earlier), row(&counted), "one entry counts only a part");
+        }
+    }
+    assert_eq!(totals(&mut earlier), totals(&mut counted));
+    assert_eq!(totals(&mut counted).len(), 2);
 }
 
 #[test]

@@ -19,9 +19,10 @@ use super::{
     removed::IdSet,
     requests::{RequestRow, StoredReply},
     tables::{
-        IdKey, META_DROPPED, META_GROUPS, META_NEXT_SEQUENCE, META_REQUEST_BYTES, NODE_PREFIX,
-        PairKey, RowError, decode, encode, value_row,
+        IdKey, META_GROUPS, META_NEXT_SEQUENCE, NODE_PREFIX, PairKey, RowError, decode, encode,
+        value_row,
     },
+    totals::Totals,
     uncommitted::Sealed,
 };
 
@@ -119,11 +120,8 @@ pub(super) struct KeyRow {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Counters {
     pub(super) next_sequence: u64,
-    pub(super) dropped: u64,
     /// Committed groups. After a failed flush this shows whether the last group was committed.
     pub(super) groups: u64,
-    /// Size of the rows of remembered requests.
-    pub(super) request_bytes: u64,
 }
 
 impl Counters {
@@ -141,12 +139,8 @@ impl Counters {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Bounds {
     pub(super) kv_bytes_max: u64,
-    pub(super) dead_letters_max: u64,
     pub(super) tombstones_max: u64,
     pub(super) tombstone_window_ms: u64,
-    /// Idempotency keys of settled messages.
-    pub(super) keys_max: u64,
-    pub(super) request_bytes_max: u64,
     /// The last messages of each outbox that are recognized after any time.
     pub(super) arrivals_max: u64,
 }
@@ -174,6 +168,7 @@ pub(super) struct Transaction {
     removed_now: Vec<IdKey>,
     returned_now: Vec<IdKey>,
     settled_now: Vec<IdKey>,
+    totals: Totals,
     changed: bool,
 }
 
@@ -189,6 +184,7 @@ impl Transaction {
             removed_now: Vec::new(),
             returned_now: Vec::new(),
             settled_now: Vec::new(),
+            totals: Totals::of(tables)?,
             changed: false,
         })
     }
@@ -199,6 +195,11 @@ impl Transaction {
 
     pub(super) const fn next_sequence(&self) -> u64 {
         self.counters.next_sequence
+    }
+
+    /// Whether further entries are needed to count the rows of an earlier release.
+    pub(super) const fn is_counting(&self) -> bool {
+        self.totals.is_counting()
     }
 
     /// Applies operations to the open entry.
@@ -227,6 +228,7 @@ impl Transaction {
             removed_now: &mut self.removed_now,
             returned_now: &mut self.returned_now,
             settled_now: &mut self.settled_now,
+            totals: &mut self.totals,
             first_sequence: self.before.next_sequence,
             counters: &mut self.counters,
             bounds: context.bounds,
@@ -249,6 +251,7 @@ impl Transaction {
         let before = self.before;
         let finished = self.run(context, |group| {
             group.expire()?;
+            group.put_totals()?;
             group.put_counters(before)
         });
         finished.map_err(|failure| match failure {
@@ -293,6 +296,7 @@ pub(super) struct Group<'txn> {
     pub(super) returned_now: &'txn mut Vec<IdKey>,
     /// Messages that this group has settled.
     pub(super) settled_now: &'txn mut Vec<IdKey>,
+    pub(super) totals: &'txn mut Totals,
     /// The sequence of this group's first change.
     pub(super) first_sequence: u64,
     pub(super) counters: &'txn mut Counters,
@@ -301,7 +305,7 @@ pub(super) struct Group<'txn> {
     pub(super) clock: &'txn dyn Clock,
     /// Whether there is anything to commit.
     pub(super) changed: bool,
-    /// Bytes that new dead letters may take if the group uses the reserve of a full disk.
+    /// Set if the group uses the reserve of a full disk: the bytes of messages that one operation may turn into dead letters.
     pub(super) reserve: Option<usize>,
 }
 
@@ -318,12 +322,6 @@ impl Group<'_> {
     fn put_counters(&mut self, before: Counters) -> Applied<()> {
         if self.counters.next_sequence != before.next_sequence {
             self.put_meta(META_NEXT_SEQUENCE, &encode(&self.counters.next_sequence)?)?;
-        }
-        if self.counters.dropped != before.dropped {
-            self.put_meta(META_DROPPED, &encode(&self.counters.dropped)?)?;
-        }
-        if self.counters.request_bytes != before.request_bytes {
-            self.put_meta(META_REQUEST_BYTES, &encode(&self.counters.request_bytes)?)?;
         }
         if self.changed {
             self.counters.groups += 1;

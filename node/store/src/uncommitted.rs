@@ -194,6 +194,11 @@ impl Locked<'_> {
         self.state.transaction.as_ref().map(Transaction::drafts)
     }
 
+    /// See [`Transaction::is_counting`].
+    pub(super) fn is_counting(&self) -> bool {
+        (self.state.transaction.as_ref()).is_some_and(Transaction::is_counting)
+    }
+
     /// Whether an early operation has written keys of this agent.
     pub(super) fn is_writer(&self, agent: &IdKey) -> bool {
         self.state.writers.contains_key(agent)

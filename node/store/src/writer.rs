@@ -76,6 +76,8 @@ impl Writer {
             // Each entry deletes a batch of old rows. No caller awaits a sweep, so the next operation reports its failure.
             if jobs.is_empty() && !matches!(committed, Ok(true)) {
                 next_sweep = Instant::now() + SWEEP_EVERY;
+            } else if matches!(committed, Ok(true)) && self.queue.uncommitted.lock().is_counting() {
+                next_sweep = Instant::now();
             }
             for mut job in jobs.drain(..) {
                 let committed = match &committed {

@@ -13,7 +13,7 @@ impl Gateway {
     /// Deletes the journal of a purged message, if its receiver is on this node and has one.
     ///
     /// # Errors
-    /// The ledger has failed. The journal then stays until those of later dead letters displace it.
+    /// The ledger has failed. The journal then stays until its agent or entity is deleted.
     pub async fn purge_journal(
         &self,
         receiver: &Address,

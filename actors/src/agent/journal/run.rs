@@ -360,7 +360,7 @@ impl Run {
         let mut entries = state.core.take_unstored();
         entries.insert(0, Entry::Committed(unix_ms(self.gateway.now())));
         state.rows.append(&entries, &mut writes);
-        may_keep(&self.gateway, &self.port.address.tenant, &writes, 0)?;
+        may_keep(&self.gateway, &self.port.address.tenant, &writes)?;
         if has_new_record {
             state.record.write(
                 state.stored_record.replace(state.record.clone()).as_ref(),

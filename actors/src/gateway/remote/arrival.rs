@@ -17,10 +17,11 @@ use super::{ArrivedTokens, Origin, is_about_issuer, keyed_request_of, on_arrival
 use crate::{
     envelope::{CALLERS_MAX, Delivery, Envelope, Performative, Step, is_content_type, is_label},
     gateway::{
-        Accepted, AgentPort, Gateway, Home, Refusal, RouteRequest,
+        Accepted, AgentPort, BusyWith, Gateway, Home, Refusal, RouteRequest,
         core::{Route, route_arrived},
         decision::is_early,
         deliver::Prepared,
+        pressure::DEPTH_MAX,
         waiting::not_awaited,
     },
     ports::{
@@ -211,7 +212,8 @@ impl Gateway {
         } = self.arrived(from, message)?;
         let (permit, route) = authorized.ok_or_else(malformed)?;
         let prepared = self.prepared(envelope, permit, route, false);
-        let prepared = prepared.map_err(|refusal| NotDelivered::refused(&refusal))?;
+        let prepared =
+            prepared.map_err(|refusal| NotDelivered::refused(&self.with_depth(refusal)))?;
         let (agent, envelope) = prepared.stored().ok_or_else(malformed)?;
         let ledger = prepared.home().ok_or_else(malformed)?.ledger();
         let source = self.source_of(from, &envelope.sender);
@@ -232,6 +234,28 @@ impl Gateway {
             from: from.clone(),
             prepared,
         })
+    }
+
+    /// Tells the outbox whether a receiver without room waits for another agent, which may be the sender.
+    fn with_depth(&self, mut refusal: Refusal) -> Refusal {
+        if let Refusal::Busy {
+            receiver: Principal::Agent(receiver),
+            with,
+        } = &mut refusal
+            && matches!(
+                with,
+                BusyWith::Mailbox | BusyWith::TenantBytes | BusyWith::Quota
+            )
+        {
+            let is_idle = |port: Arc<AgentPort>| port.queued().0 == 0;
+            // Others have the bytes that an idle receiver lacks, and may be paused until it goes on.
+            if *with == BusyWith::TenantBytes && self.routes().actor(receiver).is_none_or(is_idle) {
+                *with = BusyWith::Waiting(DEPTH_MAX);
+            } else if let depth @ 1.. = self.depth_of(receiver) {
+                *with = BusyWith::Waiting(depth);
+            }
+        }
+        refusal
     }
 
     /// Sends the reply to a repeated request, or remembers that another node waits for it.
@@ -344,9 +368,11 @@ impl Gateway {
     fn arrived(&self, from: &Name, message: RemoteMessage) -> Result<Arrived, NotDelivered> {
         let refused = |refusal: &Refusal| NotDelivered::refused(refusal);
         let now = self.decides_now().map_err(NotDelivered::unavailable)?;
-        let others = self.others();
-        let others = others.ok_or_else(|| refused(&Refusal::Draining))?;
-        others.gateways.heard_from(from);
+        // Outside a cluster, only the outboxes of this node deliver.
+        let agents = self.others().map(|others| {
+            others.gateways.heard_from(from);
+            &*others.agents
+        });
         let mut envelope = Arc::unwrap_or_clone(message.envelope);
         on_arrival(&mut envelope, now);
         let not_accepted = |receiver: &Principal, reason| {
@@ -363,7 +389,9 @@ impl Gateway {
         }
         match (&envelope.sender, &envelope.receiver) {
             (Principal::Agent(sender), receiver) => {
-                self.check_sender(&*others.agents, from, sender, receiver)?;
+                if let Some(agents) = agents {
+                    self.check_sender(agents, from, sender, receiver)?;
+                }
             }
             (Principal::Node, Principal::Agent(address)) => {
                 use Performative as P;
@@ -398,7 +426,7 @@ impl Gateway {
             (Principal::Node | Principal::Operator(_), _) => {}
         }
         let tokens = ArrivedTokens {
-            agents: &*others.agents,
+            agents,
             token: message.token.as_ref(),
             own: message.own.as_ref(),
         };

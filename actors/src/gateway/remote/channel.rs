@@ -14,6 +14,9 @@
 //!    a restart.
 //! 2. A page waits for the earlier messages of its conversations that are in transit.
 //!
+//! A durable message beyond a rate or quota waits in a *paced* outbox of its sender, also within one ledger. All later messages of that
+//! sender to that receiver follow it there.
+//!
 //! A reply to a call is exempt, and has an outbox of its own: the caller reads no other message until it has arrived.
 //!
 //! - this file: which messages take a channel, and rule 1
@@ -116,6 +119,20 @@ impl Posted {
     }
 }
 
+/// `None` unless the message goes from an agent to an agent, and is not the reply to a call.
+fn paced_outbox_for(envelope: &Envelope) -> Option<OutboxId> {
+    let (sender, receiver) = (envelope.sender.as_agent()?, envelope.receiver.as_agent()?);
+    (envelope.answered_call().is_none()).then(|| OutboxId::of_paced(sender, receiver))
+}
+
+impl Home {
+    /// The paced outbox of a message, if that may have earlier ones.
+    fn paced_outbox(&self, envelope: &Envelope) -> Option<OutboxId> {
+        let outbox = (!self.outboxes.are_empty()).then(|| paced_outbox_for(envelope))??;
+        self.may_have_unsent(|| outbox.clone()).then_some(outbox)
+    }
+}
+
 impl Gateway {
     /// Where the directory has an agent, unless it is pinned to this node.
     pub(in crate::gateway) fn target_of(&self, agent: &Address) -> Option<Target> {
@@ -147,7 +164,7 @@ impl Gateway {
     fn takes_directly(&self, from: &Arc<Home>, port: &AgentPort, receiver: &Address) -> bool {
         Arc::ptr_eq(from, &port.home)
             && !self.0.remote.transits.has_any_for(receiver)
-            && !(self.others().is_some() && from.may_have_unsent(receiver))
+            && !from.may_have_unsent(|| OutboxId::of(receiver))
     }
 
     /// The route on which a message from the home `from` overtakes no other of its conversation: rule 1.
@@ -161,6 +178,12 @@ impl Gateway {
             return Ok(route);
         };
         let is_reply = envelope.answered_call().is_some();
+        if from.paced_outbox(envelope).is_some() {
+            envelope.delivery = Delivery::AtLeastOnce;
+            return Ok(Route::Channel {
+                is_here: matches!(route, Route::Local(_)),
+            });
+        }
         if let Route::Local(port) = &route
             && Arc::ptr_eq(from, &port.home)
             && (is_reply
@@ -232,6 +255,12 @@ impl Gateway {
         envelope: &Arc<Envelope>,
         permit: &Permit,
     ) -> Result<RemotePath, Refusal> {
+        if let Some(paced) = from
+            .paced_outbox(envelope)
+            .filter(|_| envelope.delivery == Delivery::AtLeastOnce)
+        {
+            return self.path_through(from, Some(paced), envelope, permit);
+        }
         // The receiver's gateway counts the message too.
         if !is_here && !self.is_in_token_rate(permit) {
             return Err(Refusal::Busy {
@@ -241,9 +270,31 @@ impl Gateway {
         }
         let is_durable = envelope.delivery == Delivery::AtLeastOnce;
         let outbox = is_durable.then(|| OutboxId::for_message(envelope));
+        self.path_through(from, outbox.flatten(), envelope, permit)
+    }
+
+    /// The place of a durable message that a rate or quota has refused, and that must wait.
+    pub(in crate::gateway) fn paced_path(
+        &self,
+        from: &Arc<Home>,
+        envelope: &Arc<Envelope>,
+        permit: &Permit,
+    ) -> Result<RemotePath, Refusal> {
+        let outbox = paced_outbox_for(envelope).or_else(|| OutboxId::for_message(envelope));
+        self.path_through(from, outbox, envelope, permit)
+    }
+
+    fn path_through(
+        &self,
+        from: &Arc<Home>,
+        outbox: Option<OutboxId>,
+        envelope: &Arc<Envelope>,
+        permit: &Permit,
+    ) -> Result<RemotePath, Refusal> {
+        let is_durable = outbox.is_some();
         let mut path = RemotePath {
             home: Arc::clone(from),
-            writer: outbox.flatten().map(|outbox| from.write_outbox(outbox)),
+            writer: outbox.map(|outbox| from.write_outbox(outbox)),
             token: None,
             own: None,
             stored: None,

@@ -9,7 +9,7 @@ use caxton_capabilities::{Name, Principal};
 
 use super::is_about_issuer;
 use crate::{
-    gateway::{BusyWith, Refusal, decision::is_early},
+    gateway::{BusyWith, Refusal, decision::is_early, pressure::DEPTH_MAX},
     ports::{LedgerError, remote::NotDelivered},
 };
 
@@ -30,11 +30,25 @@ const KEY_REUSED: u16 = 15;
 const DEPOSED: u16 = 16;
 const FORGOTTEN: u16 = 17;
 const EARLY: u16 = 18;
-const KEYS_FULL: u16 = 19;
 const UNSIGNED: u16 = 20;
 const ENTITIES: u16 = 21;
 const NO_ENTITIES: u16 = 22;
 const ENTITY_LIMIT: u16 = 23;
+const STORAGE_QUOTA: u16 = 24;
+const DISK_SHARE: u16 = 25;
+const AHEAD: u16 = 26;
+/// The codes from this one to the next are those of a full mailbox whose agent waits for another, at the depths from 0.
+const WAITING: u16 = 32;
+const WAITING_LAST: u16 = WAITING + DEPTH_MAX as u16;
+
+fn depth_in(code: u16) -> u8 {
+    match code {
+        WAITING..=WAITING_LAST => u8::try_from(code - WAITING).unwrap_or(DEPTH_MAX),
+        // Paused senders may have the room that the entity needs.
+        ENTITIES => DEPTH_MAX,
+        _ => 0,
+    }
+}
 
 impl NotDelivered {
     /// The refusal as the gateway that sent the message receives it.
@@ -115,8 +129,20 @@ impl NotDelivered {
                     | MOVED
                     | DEPOSED
                     | EARLY
+                    | STORAGE_QUOTA
+                    | DISK_SHARE
+                    | AHEAD
+                    | WAITING..=WAITING_LAST
             ),
             Self::Unreachable(_) | Self::Unknown(_) | Self::Full => false,
+        }
+    }
+
+    /// The depth of the receiver (see `pressure`).
+    pub(super) fn depth(&self) -> u8 {
+        match self {
+            Self::Refused { code, .. } => depth_in(*code),
+            Self::Unreachable(_) | Self::Unknown(_) | Self::Full => 0,
         }
     }
 
@@ -164,7 +190,6 @@ impl Refusal {
             Self::KeyReused => KEY_REUSED,
             Self::Forgotten => FORGOTTEN,
             Self::NotDurable(LedgerError::Deposed) => DEPOSED,
-            Self::NotDurable(LedgerError::KeysFull) => KEYS_FULL,
             Self::UnknownReceiver(_) => UNKNOWN_RECEIVER,
             Self::Stopped(_) => STOPPED,
             Self::Busy { with, .. } => match with {
@@ -174,6 +199,10 @@ impl Refusal {
                 BusyWith::Entities => ENTITIES,
                 BusyWith::Quota => QUOTA,
                 BusyWith::Restarting => RESTARTING,
+                BusyWith::StorageQuota => STORAGE_QUOTA,
+                BusyWith::DiskShare => DISK_SHARE,
+                BusyWith::Ahead => AHEAD,
+                BusyWith::Waiting(depth) => WAITING + u16::from(DEPTH_MAX.min(*depth)),
             },
             Self::TooLarge { .. } | Self::TooLargeForReceiver(_) => TOO_LARGE,
             Self::NotDurable(_) => NOT_DURABLE,
@@ -225,6 +254,10 @@ impl Refusal {
             ENTITIES => busy(BusyWith::Entities),
             QUOTA => busy(BusyWith::Quota),
             RESTARTING => busy(BusyWith::Restarting),
+            STORAGE_QUOTA => busy(BusyWith::StorageQuota),
+            DISK_SHARE => busy(BusyWith::DiskShare),
+            AHEAD => busy(BusyWith::Ahead),
+            WAITING..=WAITING_LAST => busy(BusyWith::Waiting(depth_in(code))),
             NOT_DURABLE => Self::NotDurable(LedgerError::Unwritable(text.into())),
             UNSIGNED => Self::Unsigned(receiver.clone()),
             NO_ENTITIES => Self::NoEntities(receiver.clone()),
@@ -233,7 +266,6 @@ impl Refusal {
             KEY_REUSED => Self::KeyReused,
             FORGOTTEN => Self::Forgotten,
             TOO_LARGE => Self::TooLargeForReceiver(text.into()),
-            KEYS_FULL => Self::NotDurable(LedgerError::KeysFull),
             DEPOSED => Self::NotDurable(LedgerError::Deposed),
             0 | UNAVAILABLE => return None,
             // Later versions may have further reasons, which are final like this one.
@@ -270,6 +302,10 @@ mod tests {
             BusyWith::Rate,
             BusyWith::Quota,
             BusyWith::Restarting,
+            BusyWith::StorageQuota,
+            BusyWith::DiskShare,
+            BusyWith::Ahead,
+            BusyWith::Waiting(DEPTH_MAX),
         ] {
             let receiver = receiver.clone();
             check(&Refusal::Busy { receiver, with }, false);

@@ -14,7 +14,8 @@ use crate::{
 
 /// The tokens of a message from another node.
 pub(in crate::gateway) struct ArrivedTokens<'a> {
-    pub(super) agents: &'a dyn RemoteAgents,
+    /// `None` outside a cluster, where this node is the only issuer.
+    pub(super) agents: Option<&'a dyn RemoteAgents>,
     pub(super) token: Option<&'a Verified>,
     pub(super) own: Option<&'a Verified>,
 }
@@ -33,7 +34,10 @@ impl ArrivedTokens<'_> {
         };
         let valid = |token: Option<&Verified>| {
             let token = current(by, token.ok_or(WhyDenied::NoToken)?)?;
-            issued_by_its_node(self.agents, token)
+            match self.agents {
+                Some(agents) => issued_by_its_node(agents, token),
+                None => Ok(token),
+            }
         };
         let (token, sender) = (valid(self.token)?, &*sender.without_entity());
         // SECURITY: an agent that acts on behalf of another also needs a valid token of its own.

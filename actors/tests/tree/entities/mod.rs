@@ -4,6 +4,7 @@ mod deletion;
 mod instances;
 mod lifecycle;
 mod shards;
+mod storage;
 mod topics;
 
 use std::{

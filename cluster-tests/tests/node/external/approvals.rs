@@ -293,10 +293,10 @@ async fn approval_expires_needs_its_second_person_and_outlasts_its_rule() -> Res
     let brief = site.begin("job/a", "fetch GET URL/brief").await?;
     let two = site.begin_waiting("job/b", "fetch GET URL/two").await?;
     site.approve(&two).await?;
-    site.refuses(
-        &format!("caxton approval approve {two}.0 --yes"),
-        "another operator",
-    )?;
+    let again = site.sh(&format!("caxton approval approve {two}.0 --yes 2>&1"))?;
+    contains(&again, "has 1 of 2 approvals")?;
+    let approval = site.shown(&two)?.approvals.remove(0);
+    assert_eq!((&*approval.state, approval.decisions.len()), ("pending", 1));
     contains(&site.output(&brief, "succeeded").await?, "is expired")?;
     let sends = site.begin_waiting("job/c", "send bank add n").await?;
     site.sh("caxton policy delete held --yes")?;
@@ -304,6 +304,11 @@ async fn approval_expires_needs_its_second_person_and_outlasts_its_rule() -> Res
     site.until_state(&sends, "succeeded").await?;
     site.refuse(&two).await?;
     contains(&site.output(&two, "succeeded").await?, "error denied")?;
+    // A decision can be repeated after the end of its run, but not changed.
+    site.sh(&format!("caxton approval approve {sends}.0 --yes"))?;
+    site.sh(&format!("caxton approval refuse {two}.0 --reason again"))?;
+    let changed = format!("caxton approval refuse {sends}.0 --reason late");
+    site.refuses(&changed, "already approved")?;
     assert!(site.paths().is_empty() && !site.stores("index/approvals/")?);
     Ok(())
 }

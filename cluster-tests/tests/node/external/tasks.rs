@@ -121,7 +121,10 @@ async fn promise_keeps_its_first_value_until_it_is_awaited() -> Result<()> {
     )?;
     site.server.release();
     assert_eq!(site.output(&id, "succeeded").await?, "resolved");
-    Ok(())
+    site.resolve(&id, "go")?;
+    let resolve = |rest| format!("caxton run resolve {id} {rest}");
+    site.refuses(&resolve("go --content other"), "another value")?;
+    site.refuses(&resolve("stop --content resolved"), "has ended")
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -249,7 +249,7 @@ async fn approvals(home: &Home, viewer: &Client, stranger: &Client) -> Result<()
         (&laptop, &approve, r#"{"digest": ""}"#, 422),
         (&laptop, &approve, other.as_str(), 409),
         (&laptop, &approve, "{}", 200),
-        (&phone, &approve, "{}", 409),
+        (&phone, &approve, "{}", 200),
     ] {
         assert_eq!(ask(client, path, body).await?.0, status, "{path} {body}");
     }
@@ -266,7 +266,7 @@ async fn approvals(home: &Home, viewer: &Client, stranger: &Client) -> Result<()
 async fn promise_urls(home: &Home) -> Result<()> {
     succeed(home, "caxton agent deploy demo:script --name acme/shop")?;
     let script = "into url promise-url paid\nask shop set url ${url}\npromise paid\npromise never";
-    waiting_run(home, &home.client()?, "d", script).await?;
+    let run = waiting_run(home, &home.client()?, "d", script).await?;
     let url = succeed(
         home,
         "caxton message send --to acme/shop --content 'get url' --wait",
@@ -275,6 +275,11 @@ async fn promise_urls(home: &Home) -> Result<()> {
     let secret = &path.rsplit('.').next().context("no secret")?[..32];
     let anybody = |node| with_key(&home.client_of(Some(node))?, None);
     for node in ["dev", "node-2", "node-3"] {
+        // The last node is asked when the run has ended.
+        if node == "node-3" {
+            succeed(home, &format!("caxton run resolve {run} never --content x"))?;
+            succeed(home, &format!("caxton run wait {run} --timeout 60s"))?;
+        }
         let client = anybody(node)?;
         let unknown = ask(&client, "/promises/none", "1").await?;
         assert_eq!(unknown.0, 404);

@@ -119,13 +119,13 @@ fn runs() -> Vec<Operation> {
             .merged(Merge::Run)
             .body::<PromiseValue>()
             .status(204, "The value is stored")
-            .status(409, "The promise has another value, or the run has ended")
+            .status(409, "The promise has another value, or the run has ended without one")
             .status(503, NOT_SEARCHED),
         post("deliver_promise", PROMISE)
             .doc(
                 "Resolves the promise that has this URL.\n\n\
-                 The URL is the only credential. The request can be repeated with the same body \
-                 until the run ends.",
+                 The URL is the only credential. The request can be repeated with the same body, \
+                 also after the run has ended.",
             )
             .access(Access::Public)
             .sends()
@@ -134,7 +134,7 @@ fn runs() -> Vec<Operation> {
             .raw_body(Content::Text("*/*"), "The value, at most 256 KiB")
             .status(204, "The value is stored")
             .status(403, "The tenant is blocked")
-            .status(404, "The token is wrong, or the run has ended")
+            .status(404, "The token is wrong, or the run has ended without this promise")
             .status(409, "The promise has another value")
             .status(429, "Too many requests")
             .status(503, NOT_SEARCHED),

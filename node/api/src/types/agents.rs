@@ -200,7 +200,8 @@ pub struct Agent {
     /// The agent whose reply it waits for now.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits_for: Option<String>,
-    /// What else it waits for now: the `retry` of a message that has made calls, or the `migration` of its keys.
+    /// What else it waits for now: the `retry` of a message that has made calls, the `migration` of its keys, a receiver with a
+    /// `backlog`, or room in its tenant's `storage`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused_for: Option<String>,
     /// The format of its keys.

@@ -36,9 +36,9 @@ pub struct Facts {
     /// None if the system does not report it.
     pub disk: Option<Space>,
     /// None if the store cannot be read.
-    pub dead_letters: Option<Fill>,
-    /// Of the fullest ledger; none if the store cannot be read.
-    pub idempotency_bytes: Option<Fill>,
+    pub dead_letters: Option<u64>,
+    /// What each tenant stores on this node, and the total at which its new work is refused.
+    pub tenants: Vec<(caxton_capabilities::TenantId, Fill)>,
     /// Receivers to which an outbox has delivered nothing for a minute.
     pub blocked_receivers: usize,
     /// None on a node without a cluster.

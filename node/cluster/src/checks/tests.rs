@@ -45,10 +45,7 @@ pub(crate) fn healthy() -> Facts {
             free: 50 * GIB,
             size: 100 * GIB,
         }),
-        dead_letters: Some(Fill {
-            used: 3,
-            max: 10_000,
-        }),
+        dead_letters: Some(3),
         other_members: Some(OtherMembers {
             known: 2,
             connected: 1,
@@ -74,7 +71,7 @@ pub(crate) fn healthy() -> Facts {
         partitions: None,
         contradicting_clocks: None,
         is_frozen_locally: false,
-        idempotency_bytes: Some(Fill { used: 79, max: 100 }),
+        tenants: vec![("shop".parse().unwrap(), Fill { used: 79, max: 100 })],
         blocked_receivers: 0,
         has_workers: false,
         encryption: None,
@@ -223,7 +220,7 @@ fn isolated_member_is_told_to_set_mesh_join() {
 
 #[test]
 fn conditions_that_need_an_operator_soon_are_warnings() {
-    let warns: [Case; 14] = [
+    let warns: [Case; 13] = [
         (
             |facts| facts.blocked_receivers = 2,
             "outboxes: warn: durable messages to 2 receivers have waited for more than a minute",
@@ -233,8 +230,8 @@ fn conditions_that_need_an_operator_soon_are_warnings() {
             "freeze: warn: the programs of this node are frozen",
         ),
         (
-            |facts| facts.idempotency_bytes = Some(Fill { used: 80, max: 100 }),
-            "idempotency-keys: warn: idempotency keys take 80 B of 100 B: at the limit, messages with new keys are refused",
+            |facts| facts.tenants[0].1.used = 80,
+            "tenant-storage: warn: tenant `shop` stores 80 B of 100 B: at the limit, its new work is refused",
         ),
         (
             |facts| {
@@ -279,15 +276,6 @@ fn conditions_that_need_an_operator_soon_are_warnings() {
         (
             |facts| facts.audit_queue.used = 3_000,
             "audit-log: warn: 3000 of 4096 events are queued",
-        ),
-        (
-            |facts| {
-                facts.dead_letters = Some(Fill {
-                    used: 8_000,
-                    max: 10_000,
-                })
-            },
-            "dead-letters: warn: 8000 of 10000 dead letters are stored",
         ),
         (
             |facts| expire(Kind::ApiKey, 1_005)(facts),

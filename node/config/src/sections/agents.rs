@@ -48,7 +48,7 @@ section! {
         backoff_first: Duration = "100ms", duration(ms(1), mins(1));
         /// The longest pause between two attempts; never below `backoff_first`.
         backoff_max: Duration = "10s", duration(ms(1), hours(1));
-        /// Open conversations of one agent under its protocols; a further one closes the oldest.
+        /// Open conversations of one agent under its protocols; a further one closes the oldest without a deadline.
         conversation_max: usize = "1024", count(1, 1_000_000);
     }
 }
@@ -118,31 +118,8 @@ section! {
         cache_bytes: usize = "32MiB", bytes(MIB, 16 * GIB);
         /// Size of one agent's keys and values.
         kv_bytes_max_per_agent: u64 = "256MiB", bytes(64 * KIB, 64 * GIB);
-        /// Undeliverable messages that are kept; the oldest is deleted first.
-        dead_letters_max: u64 = "10000", count(0, 10_000_000);
         /// How long message ids are remembered, so that duplicates are not delivered.
         dedupe_window: Duration = "24h", duration(mins(1), hours(24 * 30));
-        /// Disk space for the idempotency keys of one ledger; `None` for `auto`.
-        idempotency_bytes_max: Option<u64> = "auto", bytes_or_auto;
-    }
-}
-
-fn bytes_or_auto(given: Given<'_>) -> Result<Option<u64>, InvalidValue> {
-    if given.text.eq_ignore_ascii_case("auto") {
-        return Ok(None);
-    }
-    bytes(64 * KIB, 16_384 * GIB)(given).map(Some)
-}
-
-impl Store {
-    /// The disk space that one idempotency key counts as.
-    pub const KEY_DISK_BYTES: u64 = 320;
-
-    /// The disk space for the idempotency keys of one ledger. `auto` holds 1,000 a second for the window.
-    #[must_use]
-    pub fn idempotency_bytes(&self) -> u64 {
-        let auto = self.dedupe_window.as_secs() * 1_000 * Self::KEY_DISK_BYTES;
-        self.idempotency_bytes_max.unwrap_or(auto)
     }
 }
 

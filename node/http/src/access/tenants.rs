@@ -313,11 +313,11 @@ impl AgentsByTenant {
             .map(|port| (&port.address.agent, &port.status))
             .collect();
         let memory = (statuses.values()).map(|status| status.memory_bytes.load(Ordering::Relaxed));
-        let stored = own().map(|port| node.stored_bytes(port).unwrap_or(0));
+        let stored = node.store.meter().of(tenant).stored;
         BTreeMap::from([
             ("agents".to_owned(), agents),
             ("memory_bytes".to_owned(), memory.sum()),
-            ("storage_bytes".to_owned(), stored.sum()),
+            ("storage_bytes".to_owned(), stored.total()),
         ])
     }
 }

@@ -26,9 +26,21 @@ struct ActorLabel {
     actor: String,
 }
 
+#[derive(Clone, PartialEq, Eq, Hash, Debug, EncodeLabelSet)]
+struct TenantLabel {
+    tenant: String,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug, EncodeLabelSet)]
+struct StoredLabels {
+    tenant: String,
+    kind: &'static str,
+}
+
 pub(super) fn register(app: &App, registry: &mut Registry) {
     agents(app, registry);
     messages(app, registry);
+    storage(app, registry);
     latency(app, registry);
     calls(app, registry);
     restarts(app, registry);
@@ -87,6 +99,36 @@ fn agents(app: &App, registry: &mut Registry) {
     );
 }
 
+fn storage(app: &App, registry: &mut Registry) {
+    let stored = Family::<StoredLabels, Gauge>::default();
+    let limits = Family::<TenantLabel, Gauge>::default();
+    let signed = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
+    for tenant in app.store.meter().all().into_keys() {
+        let room = app.tree.gateway.storage_room(&tenant);
+        let (tenant, bytes) = (tenant.to_string(), room.stored());
+        for (kind, bytes) in [
+            ("state", bytes.state),
+            ("messages", bytes.messages),
+            ("dead-letters", bytes.dead_letters),
+            ("requests", bytes.requests),
+        ] {
+            let tenant = tenant.clone();
+            (stored.get_or_create(&StoredLabels { tenant, kind })).set(signed(bytes));
+        }
+        (limits.get_or_create(&TenantLabel { tenant })).set(signed(room.limit()));
+    }
+    registry.register(
+        "caxton_tenant_stored_bytes",
+        "What a tenant stores on this node, by kind",
+        stored,
+    );
+    registry.register(
+        "caxton_tenant_stored_bytes_max",
+        "The total at which its new work is refused: its quota, or its share of the disk",
+        limits,
+    );
+}
+
 fn messages(app: &App, registry: &mut Registry) {
     registry.register(
         "caxton_messages_accepted",
@@ -118,28 +160,6 @@ fn messages(app: &App, registry: &mut Registry) {
             gauge_of(number),
         );
     }
-    registry.register(
-        "caxton_dead_letters_dropped",
-        "Dead letters dropped because there were too many",
-        counter_of(
-            app.total(|ledger| Ok(ledger.dead_letters_dropped()))
-                .unwrap_or(0),
-        ),
-    );
-    let ledgers = app.ledgers();
-    let used = ledgers
-        .iter()
-        .filter_map(|ledger| ledger.idempotency_bytes().ok());
-    registry.register(
-        "caxton_idempotency_bytes",
-        "Disk space of the idempotency keys in the fullest ledger that this node writes",
-        gauge_of(used.max().unwrap_or(0)),
-    );
-    registry.register(
-        "caxton_idempotency_bytes_max",
-        "Its limit, at which requests with new keys are refused",
-        gauge_of(app.config.store.idempotency_bytes()),
-    );
     if let Some(partitions) = &app.partitions {
         let (copies, led) = (
             partitions.service.layout().copies_on(&app.about.name),

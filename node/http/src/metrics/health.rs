@@ -68,10 +68,6 @@ pub(super) fn register(facts: &Facts, registry: &mut Registry) {
             size,
         );
     }
-    if let Some(Fill { max, .. }) = facts.dead_letters {
-        let help = "Maximum number of dead letters; beyond it the oldest is dropped";
-        gauge("caxton_dead_letters_max", help, max);
-    }
     if let Some(backups) = &facts.backups {
         let help = "Age of the last complete scheduled backup; without one, the time since the node started";
         gauge(
@@ -126,7 +122,7 @@ mod tests {
             is_store_writable: true,
             is_audit_writable: true,
             disk_usage: caxton_cluster::checks::DiskUsage::default(),
-            idempotency_bytes: None,
+            tenants: Vec::new(),
             blocked_receivers: 0,
             audit_queue: Fill {
                 used: 1,
@@ -136,10 +132,7 @@ mod tests {
                 free: 50 << 30,
                 size: 100 << 30,
             }),
-            dead_letters: Some(Fill {
-                used: 3,
-                max: 10_000,
-            }),
+            dead_letters: Some(3),
             other_members: None,
             control_group: None,
             validities: vec![key.named("ci")],
@@ -171,7 +164,6 @@ mod tests {
             // Day 1,100 of the Unix epoch.
             "caxton_expiry_timestamp_seconds{kind=\"api-keys\",name=\"ci\"} 95040000",
             "caxton_disk_free_bytes 53687091200",
-            "caxton_dead_letters_max 10000",
             "caxton_audit_queue 1",
         ] {
             assert!(

@@ -8,7 +8,7 @@ use super::HandlerContext;
 use crate::{app::App, problem::Answer};
 
 impl HandlerContext {
-    /// The node's parts and the run, if the token is that of a promise of an unfinished run on this node.
+    /// The node's parts and the run, if the token is that of a promise on this node that is open or has a value.
     pub(crate) fn permit_promise(
         &self,
         token: &PromiseToken,

@@ -82,6 +82,23 @@ async fn decide(call: &Call, is_approved: bool) -> Answer<Plan<'_>> {
         is_approved,
         reason: change.reason,
     };
+    if planned.has_decision(digest, &decision) {
+        // The earlier decision may not be committed yet.
+        let gateway = &node.tree.gateway;
+        if !call.is_dry_run
+            && let Err(SignalError::Ledger(error)) =
+                gateway.decide_approval(&run, step, digest, &decision).await
+        {
+            return Err(error.into());
+        }
+        let reason = match planned.state {
+            ApprovalState::Pending => {
+                "you have approved the call, which waits for another operator"
+            }
+            _ => "you have already decided this",
+        };
+        return Ok(Plan::unchanged(reason, Json(view::approval(&planned))));
+    }
     planned.decide(digest, decision.clone())?;
     let held = format!("the call `{}` of {}", planned.call.target, planned.agent);
     let effect = match planned.state {

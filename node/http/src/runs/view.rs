@@ -98,8 +98,6 @@ impl From<SignalError> for Failure {
             }
             SignalError::OtherContent => Self::new(codes::CONFLICT, text)
                 .remedy("read the call again: caxton approval show ID"),
-            SignalError::SameApprover => Self::new(codes::CONFLICT, text)
-                .remedy("ask another operator who has the action `approve`"),
             SignalError::TooLarge(_) => Self::new(codes::TOO_LARGE, text),
             SignalError::Ledger(error) => error.into(),
         }

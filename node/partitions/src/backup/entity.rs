@@ -61,7 +61,7 @@ impl Archive {
         let Some((view, agent, id)) = found else {
             return Ok(None);
         };
-        let Some(mut saved) = view.saved_entity(&EntityRef { agent, id })? else {
+        let Some(mut saved) = view.saved_entity(&EntityRef { agent, id }, address)? else {
             return Ok(None);
         };
         let unsent = |message: &Envelope| {
@@ -190,7 +190,7 @@ impl Partitions {
             agent: shard.id,
             id,
         };
-        let commit = (!is_dry_run).then(move || ledger.restore_entity(stored, saved));
+        let commit = (!is_dry_run).then(|| ledger.restore_entity(stored, address.clone(), saved));
         match gateway.restore_entity(shard, entity, commit).await {
             Ok(true) => Ok(Vec::new()),
             Ok(false) => Ok(vec![1]),
@@ -218,6 +218,7 @@ mod tests {
             },
             keys: [("key".to_owned(), Some(vec![0; bytes]))].into(),
             messages: Vec::new(),
+            idempotency_keys: Vec::new(),
         };
         let (address, room) = (
             "acme/chat"

@@ -33,7 +33,7 @@ struct Views {
 /// The views of all copies, with the entries that are only in their log. Those may not be committed, but they include all that
 /// this node has acknowledged.
 fn views(data: &Path) -> Result<Views, DiskError> {
-    let folder = Folder::new(data, Options::default());
+    let folder = Folder::new(data, Options::default(), Arc::default());
     if !folder.is_used() {
         return Ok(Views::default());
     }

@@ -23,6 +23,7 @@ use super::{
 use crate::{
     changes::ApplyError,
     file::{damaged, storage},
+    meter::StorageMeter,
     recent::{Tables, create_tables_in},
     tables::{decode, encode},
 };
@@ -66,6 +67,7 @@ pub(super) struct Shared {
     writing: Mutex<()>,
     failure: OnceLock<String>,
     pub(super) rounds: Rounds,
+    pub(super) meter: Arc<StorageMeter>,
 }
 
 impl Shared {
@@ -155,12 +157,13 @@ impl fmt::Debug for Copies {
 }
 
 impl Copies {
-    pub(super) fn new(database: Database) -> Result<Self, StorageError> {
+    pub(super) fn new(database: Database, meter: Arc<StorageMeter>) -> Result<Self, StorageError> {
         Self::load(Arc::new(Shared {
             database,
             writing: Mutex::default(),
             failure: OnceLock::new(),
             rounds: Rounds::default(),
+            meter,
         }))
     }
 

@@ -3,6 +3,7 @@
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use caxton_files::DataFile;
@@ -13,6 +14,7 @@ use crate::{
     backend::DataBackend,
     file::{self, OpenStoreError, explain},
     medium::{FileMedium, Medium, Verify},
+    meter::StorageMeter,
     options::Options,
 };
 
@@ -24,16 +26,18 @@ const FILE: &str = "rows.redb";
 pub struct CopiesFile {
     folder: PathBuf,
     medium: FileMedium,
+    meter: Arc<StorageMeter>,
 }
 
 impl CopiesFile {
-    /// The database in `folder`.
+    /// The database in `folder`, whose rows count in `meter`.
     #[must_use]
-    pub fn new(folder: &Path, options: &Options) -> Self {
+    pub fn new(folder: &Path, options: &Options, meter: Arc<StorageMeter>) -> Self {
         let medium = FileMedium::new(folder.join(FILE), options.cache_bytes);
         Self {
             folder: folder.to_owned(),
             medium: medium.in_parts_above(options.verified_bytes_max),
+            meter,
         }
     }
 
@@ -59,7 +63,7 @@ impl CopiesFile {
             if compact {
                 database.compact().map_err(file::storage)?;
             }
-            Ok::<_, DatabaseError>(Copies::new(database)?)
+            Ok::<_, DatabaseError>(Copies::new(database, Arc::clone(&self.meter))?)
         }));
         let opened = opened.map_err(|_panic| file::invalid(&path))?;
         opened.map_err(|error| explain(&path, error))
@@ -73,7 +77,7 @@ impl Copies {
     /// The database cannot be created.
     pub fn in_memory() -> Result<Self, CopyError> {
         let database = Builder::new().create_with_backend(InMemoryBackend::new());
-        Ok(Self::new(database.map_err(file::storage)?)?)
+        Ok(Self::new(database.map_err(file::storage)?, Arc::default())?)
     }
 
     /// An empty database in a file that is only used while it is open.
@@ -85,6 +89,6 @@ impl Copies {
         let database = Builder::new()
             .set_cache_size(cache_bytes)
             .create_with_backend(DataBackend(file));
-        Ok(Self::new(database.map_err(file::storage)?)?)
+        Ok(Self::new(database.map_err(file::storage)?, Arc::default())?)
     }
 }

@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     handle::{Source, StoredLedger},
+    meter::StorageMeter,
     options::Options,
     queue::{Job, Queue},
     recent::Tables,
@@ -21,7 +22,7 @@ use crate::{
 /// The largest entry: a reaction with many large messages. Each copy has it in memory several times.
 pub const ENTRY_BYTES_MAX: usize = 96 << 20;
 
-/// Bytes of dead letters that one entry can write to the reserve of a full disk.
+/// Bytes of dead letters that one operation can write to the reserve of a full disk.
 const RESERVE_LETTER_BYTES_MAX: usize = 1 << 20;
 
 /// Commits the entries of one leadership.
@@ -47,6 +48,10 @@ pub(crate) struct Leading {
 impl Leading {
     pub(crate) fn partition(&self) -> PartitionId {
         self.rows.partition()
+    }
+
+    pub(crate) fn meter(&self) -> &StorageMeter {
+        &self.rows.shared.meter
     }
 
     pub(crate) fn is_leased(&self) -> bool {

@@ -17,6 +17,7 @@ use super::database::{CopyError, Shared, clear_tables, delete_tables, prefix, wr
 use crate::{
     file::storage,
     handle::{Source, StoredLedger},
+    meter::MeteredLedger,
     recent::Tables,
 };
 
@@ -53,6 +54,7 @@ pub struct CopyRows {
     pub(super) shared: Arc<Shared>,
     partition: PartitionId,
     state: RwLock<State>,
+    metered: MeteredLedger,
     /// The index of the last entry that is in the database.
     saved_index: AtomicU64,
     /// Counts the entries that have changed records of agents, and installations.
@@ -74,8 +76,11 @@ impl CopyRows {
         saved: SavedHead,
     ) -> Result<Self, StorageError> {
         let tables = shared.tables(&prefix(partition, saved.is_second))?;
+        let metered = MeteredLedger::new(Arc::clone(&shared.meter));
+        metered.load(&tables)?;
         Ok(Self {
             shared,
+            metered,
             partition,
             saved_index: AtomicU64::new(saved.head.index),
             agent_changes: AtomicU64::new(0),
@@ -139,6 +144,7 @@ impl CopyRows {
             if !entry.is_empty() && state.tables.apply(entry)? {
                 self.agent_changes.fetch_add(1, Ordering::AcqRel);
             }
+            self.metered.follow(entry);
             state.saved.head = head;
             state.unsaved_bytes += ENTRY_BYTES + entry.len() as u64;
             Ok(())
@@ -243,6 +249,7 @@ impl Installation {
             write_head(&txn, copy.partition, &saved)?;
             txn.commit().map_err(storage)?;
             let tables = copy.shared.tables(&self.prefix())?;
+            copy.metered.load(&tables)?;
             copy.saved_index.store(saved.head.index, Ordering::Release);
             *copy.write() = State {
                 tables,

@@ -54,6 +54,11 @@ fn topic_prefix(entity: &EntityRef) -> String {
     prefix(BY_TOPIC, entity.agent) + entity.id.as_str() + END_OF_ID
 }
 
+/// The name of the row with the totals of a shard.
+pub(crate) fn totals_name(shard: AgentId) -> String {
+    prefix(TOTALS, shard)
+}
+
 fn record_name(entity: &EntityRef) -> String {
     prefix(RECORDS, entity.agent) + entity.id.as_str()
 }

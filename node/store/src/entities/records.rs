@@ -12,6 +12,7 @@ use serde::de::DeserializeOwned;
 use super::{TOTALS, index_name, prefix, record_name, topic_prefix};
 use crate::{
     tables::{IdKey, agent_key, agent_of, decode, encode, is_outbox_key, pending_key},
+    totals::entity_bytes,
     transaction::{Applied, Group},
     usage::UsageChange,
 };
@@ -84,8 +85,10 @@ impl Group<'_> {
             return Ok(());
         }
         let mut totals = self.entity_totals(agent)?;
+        let before = entity_bytes(totals);
         let total = field(&mut totals);
         *total = total.saturating_add(added).saturating_sub(removed);
+        self.count_state(&agent_key(agent), before, entity_bytes(totals))?;
         if totals.count == 0 {
             self.meta.remove(&prefix(TOTALS, agent))?;
             return Ok(());

@@ -7,14 +7,17 @@ use caxton_actors::{
     own_keys::Writes,
     ports::{EntityRecord, EntityRef, Ledger as _, LedgerError},
 };
+use caxton_capabilities::Address;
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    expiry::is_client_key,
     handle::StoredLedger,
     moving::ROW_BYTES,
     queue::WAITING_MAX,
+    requests::RequestRow,
     store::SMALL_BYTES,
-    tables::agent_key,
+    tables::{agent_key, decode, message_key},
     transaction::{Applied, Group},
 };
 
@@ -27,6 +30,8 @@ pub struct SavedEntity {
     pub keys: Writes,
     /// Its waiting messages, in their order, each with its attempts so far.
     pub messages: Vec<(Arc<Envelope>, u32)>,
+    /// The idempotency keys that it has received. Their effects are in its keys, so they stay duplicates.
+    pub idempotency_keys: Vec<[u8; 16]>,
 }
 
 impl SavedEntity {
@@ -40,7 +45,8 @@ impl SavedEntity {
         keys.map(|(key, value)| key.len() + value.as_ref().map_or(0, Vec::len))
             .chain(self.messages.iter().map(|(one, _)| one.content.len()))
             .map(|bytes| ROW_BYTES + bytes)
-            .sum()
+            .sum::<usize>()
+            + size_of_val(self.idempotency_keys.as_slice())
     }
 }
 
@@ -49,7 +55,11 @@ impl StoredLedger {
     ///
     /// # Errors
     /// The store cannot be read.
-    pub fn saved_entity(&self, entity: &EntityRef) -> Result<Option<SavedEntity>, LedgerError> {
+    pub fn saved_entity(
+        &self,
+        entity: &EntityRef,
+        address: &Address,
+    ) -> Result<Option<SavedEntity>, LedgerError> {
         let Some(record) = self.entity(entity)?.filter(|one| one.deletion.is_none()) else {
             return Ok(None);
         };
@@ -66,7 +76,19 @@ impl StoredLedger {
             after = next.sequence;
             messages.push((next.envelope, next.attempts));
         }
+        let mut idempotency_keys = Vec::new();
+        self.each_row(
+            |tables| &tables.requests,
+            |id, row| {
+                let request: RequestRow = decode("requests", row)?;
+                if is_client_key(&id) && request.receiver().as_agent() == Some(address) {
+                    idempotency_keys.push(id);
+                }
+                Ok::<_, LedgerError>(())
+            },
+        )?;
         Ok(Some(SavedEntity {
+            idempotency_keys,
             record,
             keys,
             messages,
@@ -80,18 +102,24 @@ impl StoredLedger {
     pub async fn restore_entity(
         self,
         entity: EntityRef,
+        address: Address,
         saved: SavedEntity,
     ) -> Result<bool, LedgerError> {
         let bytes = SMALL_BYTES + saved.bytes();
         self.submit(bytes, WAITING_MAX, move |group| {
-            group.restore_entity(&entity, &saved)
+            group.restore_entity(&entity, &address, &saved)
         })
         .await
     }
 }
 
 impl Group<'_> {
-    fn restore_entity(&mut self, entity: &EntityRef, saved: &SavedEntity) -> Applied<bool> {
+    fn restore_entity(
+        &mut self,
+        entity: &EntityRef,
+        address: &Address,
+        saved: &SavedEntity,
+    ) -> Applied<bool> {
         let (shard, key) = (agent_key(entity.agent), agent_key(entity.key()));
         self.refuse_on_full_disk()?;
         self.refuse_removed(&shard)?;
@@ -101,6 +129,16 @@ impl Group<'_> {
         let usage = self.usage_after(&key, &saved.keys)?;
         // INVARIANT: the first write, because it is the last step that can be refused.
         self.import_messages(&shard, &saved.messages)?;
+        self.mark_restored(address)?;
+        let sequence = self.take_sequence();
+        for id in &saved.idempotency_keys {
+            if self.messages.get(id)?.is_some() {
+                self.renew_key(id, sequence)?;
+            }
+        }
+        for (waiting, _) in &saved.messages {
+            self.forget_reply(&message_key(waiting.id))?;
+        }
         let record = EntityRecord {
             // An entity that has expired would otherwise expire again at once.
             used_ms: self.used_ms(),

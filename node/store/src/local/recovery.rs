@@ -146,6 +146,8 @@ impl Local {
             Ok(complete) => {
                 self.counters = complete.counters;
                 self.unsaved.reopened(complete.unsaved);
+                // The log may have an entry that the failed database has not received. The next read reports an error.
+                let _unreadable = self.shared.metered.load(&complete.open.tables);
                 self.shared.set_access(Access::Open(complete.open));
                 Ok(())
             }

@@ -97,15 +97,6 @@ impl<'txn, K: TableKey> LoggedTable<'txn, K> {
         self.replace(key.clone(), None)
     }
 
-    /// Deletes the row with the lowest key, and returns the key.
-    pub(crate) fn pop_first(&mut self) -> Result<Option<K>, StorageError> {
-        let first = self.first(Order::Ascending)?;
-        if let Some(key) = &first {
-            self.remove(key)?;
-        }
-        Ok(first)
-    }
-
     fn replace(&mut self, key: K, row: Option<&[u8]>) -> Result<Option<Row<'txn>>, StorageError> {
         let (added, row) = (u64::from(row.is_some()), row.map(Arc::from));
         if row.is_some() {

@@ -67,7 +67,8 @@ fn perform(operation: Operation, table: &mut LoggedTable<'_, Vec<u8>>, model: &m
         }
         Operation::PopFirst => {
             let first = model.pop_first().map(|(key, _)| key);
-            assert_eq!(table.pop_first().unwrap(), first);
+            assert_eq!(table.first(Order::Ascending).unwrap(), first);
+            first.inspect(|key| drop(table.remove(key).unwrap()));
         }
         Operation::Last => {
             let last = table.first(Order::Descending).unwrap();

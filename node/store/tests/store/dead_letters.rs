@@ -2,11 +2,11 @@
 
 use caxton_actors::{
     envelope::{Delivery, Envelope},
-    ports::{Acceptance, Ledger as _, Mark, remote::OutboxId},
+    ports::{Acceptance, Ledger as _, Mark, Settlement, remote::OutboxId},
 };
 use caxton_store::{DeadLetterCursor, DeadLetterFilter, MessageState, Options};
 
-use crate::sample::{agent, id, letter, message, message_to, open, open_with, settlement};
+use crate::sample::{agent, id, letter, message, message_to, open, open_with, settlement, writes};
 
 #[tokio::test]
 async fn undeliverable_message_becomes_one_dead_letter() {
@@ -125,37 +125,43 @@ async fn dead_letters_are_searched_from_the_oldest_and_purged() {
 }
 
 #[tokio::test]
-async fn oldest_dead_letters_are_deleted_at_the_limit() {
+async fn dead_letter_stays_however_many_another_tenant_has() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = open(folder.path());
+    let oldest = letter(message_to(0, "bank/worker"), 1, "trap");
+    store.put_dead_letter(oldest.clone()).await.unwrap();
+    for part in 0..11 {
+        let refused = (1..=1_000).map(|number| letter(message(part * 1_000 + number), 2, "trap"));
+        let many = Settlement {
+            refused: refused.collect(),
+            ..settlement(0, Mark::None)
+        };
+        store.settle(many).await.unwrap();
+    }
+    assert_eq!(store.dead_letter_count().unwrap(), 11_001);
+    assert_eq!(store.dead_letter(id(0)).unwrap(), Some(oldest));
+}
+
+#[tokio::test]
+async fn dead_letter_keeps_its_journal_at_the_storage_limit_of_its_agent() {
     let folder = tempfile::tempdir().unwrap();
     let options = Options {
-        dead_letters_max: 3,
+        kv_bytes_max: 10,
         ..Options::default()
     };
     let store = open_with(folder.path(), options);
-    for number in 0..5 {
-        store
-            .put_dead_letter(letter(
-                message(number),
-                u64::try_from(number).unwrap(),
-                "trap",
-            ))
-            .await
-            .unwrap();
-    }
-    assert_eq!(
-        (
-            store.dead_letter_count().unwrap(),
-            store.dead_letters_dropped()
-        ),
-        (3, 2)
-    );
-    assert_eq!(store.dead_letter(id(1)).unwrap(), None);
-    assert!(store.dead_letter(id(2)).unwrap().is_some());
-    // Its id is still remembered, so the message is not accepted again.
-    assert_eq!(store.message_state(id(1)).unwrap(), MessageState::Dead);
-    assert!(store.accept(agent(0), message(1)).await.unwrap().duplicate);
-    drop(store);
-    assert_eq!(open_with(folder.path(), options).dead_letters_dropped(), 2);
+    store.accept(agent(0), message(1)).await.unwrap();
+    let last_entry = || writes(0, &[("journal", Some(b"has failed"))]);
+    store.settle(last_entry()).await.unwrap_err();
+    let mark = Mark::Dead(letter(message(1), 1, "trap"));
+    store
+        .settle(Settlement {
+            mark,
+            ..last_entry()
+        })
+        .await
+        .unwrap();
+    assert!(store.kv_get(agent(0), "journal").unwrap().is_some());
 }
 
 #[tokio::test]

@@ -273,7 +273,8 @@ async fn restore_changes_nothing_if_a_message_has_created_the_entity() {
     let folder = tempfile::tempdir().unwrap();
     let (store, ann) = (with_agent(&folder).await, entity("ann"));
     create(&store, "ann", REACTED).await;
-    let saved = store.saved_entity(&ann).unwrap().unwrap();
+    let address = caxton_capabilities::Address::parse_actor("acme/chat/ann").unwrap();
+    let saved = store.saved_entity(&ann, &address).unwrap().unwrap();
     store
         .delete_entity(ann.clone(), Deletion::Through(0))
         .await
@@ -282,7 +283,8 @@ async fn restore_changes_nothing_if_a_message_has_created_the_entity() {
         .accept(agent(0), message_to(1, "acme/chat/ann"))
         .await
         .unwrap();
-    let restored = caxton_store::StoredLedger::clone(&store).restore_entity(ann.clone(), saved);
+    let restored =
+        caxton_store::StoredLedger::clone(&store).restore_entity(ann.clone(), address, saved);
     assert!(!restored.await.unwrap());
     assert_eq!(store.usage(ann.key()).unwrap().keys, 0);
 }

@@ -22,5 +22,7 @@ mod outboxes;
 mod released;
 mod removal;
 mod requests;
+mod restored;
 mod runs;
 mod sample;
+mod totals;

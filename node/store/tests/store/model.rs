@@ -10,7 +10,6 @@ use caxton_store::KvUsage;
 use crate::sample::NOON_MS;
 
 const KV_BYTES_MAX: u64 = 60;
-const DEAD_MAX: u64 = 3;
 
 #[derive(Clone, Copy, Debug)]
 enum ModelMark {
@@ -56,7 +55,6 @@ struct Model {
     keys: BTreeMap<(u8, String), Vec<u8>>,
     /// The sequence number of the last change.
     changes: u64,
-    dropped: u64,
     /// Agents removed since the store was opened.
     removed: BTreeSet<u8>,
     /// Each dead letter is later than those before.
@@ -99,14 +97,6 @@ impl Model {
         let sequence = self.change();
         self.places
             .insert(number, Whereabouts::Dead { at_ms, sequence });
-        let mut dead = self.dead();
-        while dead.len() as u64 > DEAD_MAX {
-            let (_, oldest) = dead.pop_first().unwrap();
-            let sequence = self.change();
-            self.places
-                .insert(oldest, Whereabouts::Dropped { sequence });
-            self.dropped += 1;
-        }
     }
 
     fn dead(&self) -> BTreeSet<(u64, u128)> {
@@ -161,7 +151,9 @@ impl Model {
             };
         }
         let after = self.usage(of);
-        if after.bytes > KV_BYTES_MAX && after.bytes > before.bytes {
+        // A dead letter keeps its journal, whatever the limit.
+        let is_limited = !matches!(mark, ModelMark::Dead(_));
+        if is_limited && after.bytes > KV_BYTES_MAX && after.bytes > before.bytes {
             self.keys = keys;
             return None;
         }

@@ -107,29 +107,9 @@ async fn replayed_request_gets_a_new_reply() {
 }
 
 #[tokio::test]
-async fn oldest_requests_are_deleted_above_the_size_limit() {
+async fn key_and_its_reply_outlive_any_number_of_other_ids() {
     let folder = tempfile::tempdir().unwrap();
     let options = Options {
-        request_bytes_max: 1_000,
-        ..Options::default()
-    };
-    let store = open_with(folder.path(), options);
-    for number in 1..=50 {
-        let asked = keyed(number);
-        store.accept(agent(0), Arc::clone(&asked)).await.unwrap();
-        answer(&store, &asked, 7, Mark::Done(asked.id)).await;
-    }
-    let remembered = |number| reply(&store, &keyed(number)).is_some();
-    let kept = (1..=50).filter(|number| remembered(*number)).count();
-    assert!((1..10).contains(&kept), "{kept} replies in 1,000 bytes");
-    assert!(remembered(50) && !remembered(1));
-}
-
-#[tokio::test]
-async fn key_outlives_its_reply_and_any_number_of_other_ids() {
-    let folder = tempfile::tempdir().unwrap();
-    let options = Options {
-        request_bytes_max: 1_000,
         tombstones_max: 5,
         ..Options::default()
     };
@@ -143,20 +123,9 @@ async fn key_outlives_its_reply_and_any_number_of_other_ids() {
         store.settle(other).await.unwrap();
     }
     for asked in keys() {
-        assert!(store.keyed_request(asked.id).unwrap().is_some());
+        assert_eq!(reply(&store, &asked), Some(reply_of(&asked, 7)));
         assert!(store.accept(agent(0), asked).await.unwrap().duplicate);
     }
-    assert!(
-        store
-            .keyed_request(keyed(0).id)
-            .unwrap()
-            .unwrap()
-            .is_reply_lost
-    );
-    assert_eq!(
-        store.idempotency_bytes().unwrap(),
-        52 * caxton_store::KEY_DISK_BYTES
-    );
     drop(store);
     assert!(check(folder.path()).unwrap().is_sound());
 }

@@ -83,12 +83,17 @@ async fn index_follows_moves_restores_and_deletions_above_the_storage_limit() {
     to.promote(&chat[0]).await.unwrap();
     assert_eq!(owners(&to), [ann.key(), agent(0)]);
 
-    let saved = to.saved_entity(&ann).unwrap().unwrap();
+    let address = chat[0].address.with_entity(ann.id.clone());
+    let saved = to.saved_entity(&ann, &address).unwrap().unwrap();
     to.delete_entity(ann.clone(), Deletion::Through(u64::MAX))
         .await
         .unwrap();
     assert_eq!(owners(&to), [agent(0)]);
-    (*to).clone().restore_entity(ann, saved).await.unwrap();
+    (*to)
+        .clone()
+        .restore_entity(ann, address, saved)
+        .await
+        .unwrap();
     assert_eq!(owners(&to), owners(&from));
     to.remove_agent(agent(0), NOON_MS).await.unwrap();
     assert!(owners(&to).is_empty());

@@ -59,6 +59,7 @@ struct Known {
     has_news: bool,
     is_running: bool,
     refused: Option<Refused>,
+    depth: u8,
 }
 
 impl Known {
@@ -96,6 +97,18 @@ impl Outboxes {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub(super) fn are_empty(&self) -> bool {
+        self.is_empty.load(Ordering::Acquire)
+    }
+
+    /// The depth (see `pressure`) that the receiver of an outbox had when it last refused a message.
+    pub(in crate::gateway) fn depth_behind(&self, outbox: AgentId) -> u8 {
+        self.state()
+            .known
+            .get(&outbox)
+            .map_or(0, |known| known.depth)
+    }
+
     /// Changes what is known of an outbox, and lets it run if it has news.
     fn change(&self, outbox: &OutboxId, change: impl FnOnce(&mut Known)) {
         let mut locked = self.state();
@@ -106,6 +119,7 @@ impl Outboxes {
             has_news: false,
             is_running: false,
             refused: None,
+            depth: 0,
         });
         change(known);
         if known.has_news && !mem::replace(&mut known.is_running, true) {
@@ -195,12 +209,12 @@ impl Home {
         }
     }
 
-    /// Whether durable messages for `receiver` may be in its outbox, or on their way there.
-    pub(super) fn may_have_unsent(&self, receiver: &Address) -> bool {
-        if self.outboxes.is_empty.load(Ordering::Acquire) {
+    /// Whether durable messages may be in an outbox, or on their way there. Its id is a hash, which most messages need not compute.
+    pub(super) fn may_have_unsent(&self, outbox: impl FnOnce() -> OutboxId) -> bool {
+        if self.outboxes.are_empty() {
             return false;
         }
-        let outbox = OutboxId::of(receiver).id;
+        let outbox = outbox().id;
         let state = self.outboxes.state();
         let (is_known, is_listed) = (state.known.contains_key(&outbox), state.is_listed);
         drop(state);
@@ -213,7 +227,7 @@ impl Home {
         receiver: &Address,
         conversation: ConversationId,
     ) -> bool {
-        self.may_have_unsent(receiver)
+        self.may_have_unsent(|| OutboxId::of(receiver))
             && (self.ledger())
                 .has_unsent(OutboxId::of(receiver).id, conversation)
                 .unwrap_or(true)
@@ -309,6 +323,8 @@ impl Gateway {
             });
             let mut leaders = self.leader_changes();
             let sent = self.send_page(&mut sending, windows).await;
+            let depth = mem::take(&mut sending.depth);
+            home.outboxes.change(&outbox, |known| known.depth = depth);
             refused = match sent.inspect_err(log_failure) {
                 Ok(Sent::Nothing) => {
                     let end = |known: &mut Known| (known.is_running, known.refused) = (false, None);

@@ -13,11 +13,11 @@ use tokio::{
     time::Instant,
 };
 
-use super::{Target, stored::without_token};
+use super::{Target, paced_outbox_for, stored::without_token};
 use crate::{
     envelope::{Envelope, Performative, Step},
     gateway::{
-        FinalAnswer, Gateway, Home, Refusal,
+        BusyWith, FinalAnswer, Gateway, Home, Refusal, RouteRequest,
         decision::is_early,
         remote::{InboundOrder, denied, in_transit, is_about_issuer},
     },
@@ -77,6 +77,8 @@ pub(super) struct Sending<'a> {
     page: usize,
     /// Since when the directory has not had its receiver.
     missing: Option<Instant>,
+    /// The depth of the receiver (see `pressure`), if it has refused the last page.
+    pub(super) depth: u8,
 }
 
 impl<'a> Sending<'a> {
@@ -86,6 +88,7 @@ impl<'a> Sending<'a> {
             outbox,
             page: PAGE,
             missing: None,
+            depth: 0,
         }
     }
 
@@ -225,12 +228,19 @@ impl Gateway {
 
     fn way(&self, sending: &mut Sending<'_>) -> Way {
         let agent = &sending.outbox.receiver;
-        let Some(others) = self.others().filter(|_| self.decides_now().is_ok()) else {
+        if self.decides_now().is_err() {
             return Way::Waiting("this node is starting, or out of contact with its cluster");
-        };
+        }
         if self.holds(agent) {
             return Way::Waiting("the receiver was revoked, or its tenant is blocked");
         }
+        let Some(others) = self.others() else {
+            // A node outside any cluster has only paced messages, which all stay in its ledger.
+            return match self.0.routes.get(agent) {
+                Some(_) => Way::To(Name::first()),
+                None => Way::Nowhere(Refusal::UnknownReceiver(Principal::Agent(agent.clone()))),
+            };
+        };
         let node = match self.target_of(agent) {
             Some(Target::Partition(partition)) => self.running_leader_of(partition),
             _ if self.0.routes.get(agent).is_some() => self.own_name().cloned(),
@@ -259,8 +269,14 @@ impl Gateway {
     }
 
     /// Sends a page to a node. Messages without a verdict wait behind one that does.
-    async fn offer(&self, sending: &Sending<'_>, node: &Name, page: &[Pending]) -> Vec<Verdict> {
-        let agent = &sending.outbox.receiver;
+    async fn offer(
+        &self,
+        sending: &mut Sending<'_>,
+        node: &Name,
+        page: &[Pending],
+    ) -> Vec<Verdict> {
+        let (outbox, home) = (sending.outbox, sending.home);
+        let agent = &outbox.receiver;
         for Pending { envelope, .. } in page {
             self.until_arrived(envelope, node).await;
         }
@@ -268,10 +284,14 @@ impl Gateway {
         let (mut messages, mut checked, mut held) = (Vec::new(), Vec::new(), None);
         for Pending { envelope, .. } in page {
             match self.with_authority(envelope, node) {
+                Ok(message) if self.exceeds_token_rate(outbox, node, &message) => {
+                    held = Some(Verdict::Later(BusyWith::Rate.as_str().to_owned()));
+                    break;
+                }
                 Ok(message) => {
-                    checked
-                        .push(Ok(message.own.is_none()
-                            && sending.home.replaces_token_of(&envelope.sender)));
+                    checked.push(Ok(
+                        message.own.is_none() && home.replaces_token_of(&envelope.sender)
+                    ));
                     messages.push(message);
                 }
                 Err(Refusal::Denied(why))
@@ -298,6 +318,7 @@ impl Gateway {
                 Some(Err(error)) => error,
                 None => return Verdict::Later("the receiver has left its node".to_owned()),
             };
+            sending.depth = sending.depth.max(error.depth());
             // The directory decides whether an agent exists: it may be on its way to that node, or have left it.
             let is_moving = error.is_unknown_receiver()
                 && (self.target_of(agent)).is_some_and(|now| now != Target::Node(node.clone()));
@@ -311,6 +332,25 @@ impl Gateway {
         checked.into_iter().map(verdict).chain(held).collect()
     }
 
+    /// Counts a message of a paced outbox towards the rates of its token, unless this gateway receives and counts it.
+    ///
+    /// SECURITY: each receiving node counts too, but only its own messages.
+    fn exceeds_token_rate(&self, outbox: &OutboxId, to: &Name, message: &RemoteMessage) -> bool {
+        let envelope = &message.envelope;
+        if self.others().is_none()
+            || self.is_own(to)
+            || paced_outbox_for(envelope).as_ref() != Some(outbox)
+        {
+            return false;
+        }
+        let route_request = RouteRequest {
+            token: message.token.as_ref(),
+            ..RouteRequest::of(envelope)
+        };
+        let routed = self.route(&route_request, self.now());
+        routed.is_ok_and(|(permit, _)| !self.is_in_token_rate(&permit))
+    }
+
     /// Sends messages to a node. Returns the result of each; none if their receiver has left that node meanwhile.
     async fn deliver_to(
         &self,
@@ -318,12 +358,12 @@ impl Gateway {
         node: &Name,
         messages: Vec<RemoteMessage>,
     ) -> Vec<Result<(), NotDelivered>> {
-        let Some(others) = self.others().filter(|_| !messages.is_empty()) else {
+        if messages.is_empty() {
             return Vec::new();
-        };
-        if self.is_own(node) {
-            return self.deliver_here(node, messages).await;
         }
+        let Some(others) = self.others().filter(|_| !self.is_own(node)) else {
+            return self.deliver_here(node, messages).await;
+        };
         let mut changes = self.leader_changes();
         // The connection to a node that has crashed looks open for longer than the election takes.
         let replaced = async {

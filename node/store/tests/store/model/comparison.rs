@@ -6,7 +6,7 @@ use caxton_actors::ports::{Ledger as _, LedgerError, Mark, Settlement};
 use caxton_store::{DeadLetterFilter, MessageState, Options, Row, Store, export};
 use proptest::prelude::*;
 
-use super::{DEAD_MAX, KV_BYTES_MAX, Model, ModelMark, Whereabouts};
+use super::{KV_BYTES_MAX, Model, ModelMark, Whereabouts};
 use crate::sample::{NOON_MS, agent, id, letter, message, open_with, settlement, writes};
 
 const AGENTS: u8 = 4;
@@ -223,13 +223,7 @@ fn compare(store: &Store, model: &Model) {
             .map(|(at_ms, number)| (at_ms, id(number)))
             .collect::<Vec<_>>()
     );
-    assert_eq!(
-        (
-            store.dead_letter_count().unwrap(),
-            store.dead_letters_dropped()
-        ),
-        (dead.len() as u64, model.dropped)
-    );
+    assert_eq!(store.dead_letter_count().unwrap(), dead.len() as u64);
 }
 
 fn run(steps: &[Step]) {
@@ -238,7 +232,6 @@ fn run(steps: &[Step]) {
         .unwrap();
     let options = Options {
         kv_bytes_max: KV_BYTES_MAX,
-        dead_letters_max: DEAD_MAX,
         ..Options::default()
     };
     let runtime = tokio::runtime::Builder::new_current_thread()
