@@ -483,9 +483,9 @@ limits:
   # Bytes of an agent's HTTP requests and responses in one day (UTC), 1KiB to 512TiB.
   #external_bytes_per_day: 1GiB
 
-  # Size of the journal of one run, 0B to 64MiB. Above 0B an agent has a journal, and higher defaults for limits
-  # that are not set.
-  #journal_bytes: 0B
+  # Size of the journal of one run, 0B to 64MiB. With 0B an agent has no journal. Setting another size raises the
+  # defaults of some other limits (docs/agents/runs.md).
+  #journal_bytes: 32MiB
 
   # Retries of a model that is busy, cannot be reached or answers with 5xx, 0 to 20.
   #model_retries: 0
@@ -494,11 +494,11 @@ limits:
   # may act twice.
   #call_retries: 0
 
-  # Calls of one run, with those of the agents that it asks, 1 to 1099511627776 (no limit).
-  #run_calls: 1099511627776
+  # Calls of one run, 1 to 1099511627776 (no limit). If it is set, the agents that the run asks share it.
+  #run_calls: 1000
 
-  # Tokens of models in one run, with those of the agents that it asks, 1 to 1099511627776 (no limit).
-  #run_tokens: 1099511627776
+  # Tokens of models in one run, 1 to 1099511627776 (no limit). If it is set, the agents that the run asks share it.
+  #run_tokens: 10000000
 
   # Time after which the node cancels a run, 1ms to 3660d.
   #run_time: 366d

@@ -65,12 +65,12 @@ fn dry_runs_report_their_effect_and_change_nothing() -> Result<()> {
             "2 uses left",
         ),
         ("node actors restart gateway", "restarts actor node/gateway"),
-        ("cluster drain node-2", "closes node-2 to new agents"),
+        ("cluster drain node-1", "closes node-1 to new agents"),
         (
             "cluster delete node-3",
             "1 agent; the control group shrinks to 1 node",
         ),
-        ("cluster leave --context node-2", "1 agent"),
+        ("cluster leave node-1", "removes node-1"),
         ("security rotate-root", "root"),
         ("security rotate-intermediate", "intermediate"),
         ("security emergency-rotate --reason lost", "intermediate"),
@@ -85,6 +85,8 @@ fn dry_runs_report_their_effect_and_change_nothing() -> Result<()> {
     assert_eq!(state()?, before);
 
     // A dry run is refused like the command.
+    run(&home, "caxton cluster drain node-2 --dry-run")?.expect(5)?;
+    run(&home, "caxton cluster leave node-2 --dry-run")?.expect(5)?;
     run(&home, "caxton agent delete absent --dry-run")?.expect(3)?;
     run(&home, "caxton revoke deployment billing@7 --dry-run")?.expect(3)?;
     let as_bob = "caxton apikey create other --operator bob --out bob.key && caxton tenant block default --dry-run --api-key-file bob.key";

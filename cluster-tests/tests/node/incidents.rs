@@ -190,7 +190,10 @@ fn rollback_returns_rights_only_with_grant() -> Result<()> {
         "set -e; caxton agent deploy demo:echo; caxton agent deploy demo:echo --right 'send default/only'",
     )?;
     let refused = run(&home, "caxton agent rollback echo")?.expect(5)?;
-    assert!(refused.stderr.contains("+ send default/*"), "{refused:?}");
+    assert!(
+        refused.stderr.contains("+ a new right: `send default/*`"),
+        "{refused:?}"
+    );
     succeed(&home, "caxton agent rollback echo --grant")?;
     succeed(&home, "caxton agent rollback echo --to 2")?;
     Ok(())

@@ -64,6 +64,17 @@ pub(super) async fn with_hook(flags: &str) -> Result<Site> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn webhook_waits_for_replies_until_that_is_turned_off() -> Result<()> {
+    needs!(Curl);
+    let site = with_hook("--wait 20s").await?;
+    site.sh("caxton hook add shop --to one --secret key")?;
+    assert_eq!(deliver(&site, "shop", KEY, "a", "add n")?, "1 200");
+    site.sh("caxton hook add shop --to one --secret key --wait 0s")?;
+    assert!(deliver(&site, "shop", KEY, "b", "add n")?.ends_with(" 202"));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn signed_delivery_is_handled_once_and_returns_the_reply() -> Result<()> {
     needs!(Curl);
     let site = with_hook("--wait 20s").await?;

@@ -150,7 +150,7 @@ async fn request_needs_a_right_and_an_allowed_address() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn reaction_that_is_repeated_after_a_kill_sends_the_same_idempotency_keys() -> Result<()> {
     let site = Site::start().await?;
-    site.deploy("one", "")?;
+    site.deploy("one", "--no-journal")?;
     let script = durable(
         "one",
         "request",
@@ -186,7 +186,7 @@ async fn reaction_that_is_repeated_after_a_kill_sends_the_same_idempotency_keys(
 async fn idempotency_key_stays_when_a_repeated_reaction_adds_a_call_to_another_target() -> Result<()>
 {
     let site = Site::start().await?;
-    site.deploy("one", "")?;
+    site.deploy("one", "--no-journal")?;
     let script = site.filled("fetch POST URL/charge\nfetch POST URL/charge\nfetch POST URL/wait");
     site.operator
         .send(&durable("one", "request", &script), None)
