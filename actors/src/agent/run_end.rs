@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use caxton_capabilities::{Digest, Principal};
+use caxton_capabilities::{Digest, MessageId, Principal};
 use ractor::ActorProcessingErr;
 
 use super::{
@@ -20,8 +20,8 @@ use crate::{
     own_keys::Writes,
     ports::{CallFailure, LedgerError, Mark, ProgramFailure},
     runs::{
-        Approval, ApprovalState, CANCELLED, Cancellation, RunDetails, RunRecord, RunState, parts,
-        resolved, retention, signals::approvals, suspension::Suspension,
+        Approval, ApprovalState, CANCELLED, Cancellation, RunDetails, RunRecord, RunState,
+        UnauditedEvent, parts, resolved, retention, signals::approvals, suspension::Suspension,
     },
 };
 
@@ -59,14 +59,15 @@ fn is_result(handled: &Envelope, sent: &Envelope) -> bool {
 
 /// A run whose end is about to be committed.
 pub(super) struct EndedRun {
-    record: RunRecord,
-    details: RunDetails,
+    id: MessageId,
+    event: Option<UnauditedEvent>,
 }
 
 impl EndedRun {
     /// Only after that commit.
-    pub(super) fn report(&self, gateway: &Gateway) {
-        gateway.runs().report_end(&self.record, &self.details);
+    pub(super) fn report(self, gateway: &Gateway) {
+        gateway.audit_committed(self.event);
+        gateway.runs().streams.ended(self.id);
     }
 }
 
@@ -135,7 +136,11 @@ impl AgentState {
         let parts_bytes = parts::close(attempt.map(|run| &run.parts), keys, handled, sent, writes)?;
         let has_room = has_room_for_history(gateway, &port.address.tenant);
         retention::keep(keys, &record, &details, parts_bytes, has_room, writes)?;
-        Ok(EndedRun { record, details })
+        let (id, event) = (
+            record.id,
+            gateway.stage_end_event(&record, &details, writes),
+        );
+        Ok(EndedRun { id, event })
     }
 
     fn authority_of(&self, handled: &Envelope, version: u64) -> RunDetails {

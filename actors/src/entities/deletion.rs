@@ -168,7 +168,7 @@ impl Gateway {
             };
             let existed = home.ledger().delete_entity(entity, deletion).await?;
             for (record, details) in &runs {
-                self.runs().report_end(record, details);
+                self.runs().report_deleted(record, details);
             }
             answers.retain(|answer| !fence.is_deleted(self, answer.receiver()));
             self.store_and_deliver(&answers).await;

@@ -1,6 +1,6 @@
 //! Carries the audit events of runs from their commit into the audit log.
 //!
-//! The request and the expiry of an approval are facts only after their commit, so their events cannot be written
+//! The end of a run and the request or expiry of an approval are facts only after their commit, so their events cannot be written
 //! before it, as those of requests are. Each event is therefore a key in that commit, until the log has it:
 //!
 //! ```text
@@ -21,7 +21,7 @@ use caxton_capabilities::{Address, Digest};
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
-use super::Approval;
+use super::{Approval, RunDetails, RunRecord};
 use crate::{
     gateway::{Gateway, Home},
     own_keys::{INDEXED, OwnKeys, Writes, encoded},
@@ -68,7 +68,18 @@ impl InFlight {
 }
 
 impl Gateway {
-    /// Adds the event for an approval that has just been requested, or has just ended, to the writes of its commit.
+    /// Adds the event for the end of a run to the writes of its commit, if it has one.
+    pub(crate) fn stage_end_event(
+        &self,
+        record: &RunRecord,
+        details: &RunDetails,
+        writes: &mut Writes,
+    ) -> Option<UnauditedEvent> {
+        let line = self.runs().observer()?.end_event(record, details)?;
+        Some(self.stage_event(&record.receiver, line, writes))
+    }
+
+    /// The same for an approval that has just been requested, or has just ended.
     pub(crate) fn stage_approval_event(
         &self,
         approval: &Approval,

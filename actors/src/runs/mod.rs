@@ -21,6 +21,7 @@ pub(crate) mod signals;
 pub(crate) mod suspension;
 
 pub use approval::{Approval, ApprovalState, Decision, HeldCall};
+pub(crate) use audit_outbox::UnauditedEvent;
 pub use observer::RunObserver;
 pub(crate) use observer::Runs;
 pub use record::{RunDetails, RunRecord, RunState, RunStep};

@@ -42,8 +42,8 @@ impl Runs {
         self.observer.get().map(|observer| &**observer)
     }
 
-    /// Reports a committed end to the observer, and to the readers of the run's stream. A crash can lose its event.
-    pub(crate) fn report_end(&self, record: &RunRecord, details: &RunDetails) {
+    /// Reports a run that has ended with the deletion of its entity, which leaves no key for its event.
+    pub(crate) fn report_deleted(&self, record: &RunRecord, details: &RunDetails) {
         if let Some(observer) = self.observer()
             && let Some(line) = observer.end_event(record, details)
         {

@@ -97,7 +97,7 @@ async fn messages_wait_for_their_audit_events() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_message_has_one_event_although_the_node_is_killed() -> Result<()> {
+async fn each_message_and_ended_run_has_one_event_although_the_node_is_killed() -> Result<()> {
     const KILLS: usize = 3;
     let home = Home::new(binary())?;
     let mut node = home.start_node(&[])?;
@@ -118,8 +118,13 @@ async fn each_message_has_one_event_although_the_node_is_killed() -> Result<()> 
         node = home.start_node(&[])?;
     }
     let count = |text: &str| Ok::<_, anyhow::Error>(written(&log)?.matches(text).count());
+    until("the events of the runs", async || {
+        Ok((count("agent.run_ended")? >= KILLS).then_some(()))
+    })
+    .await?;
     ensure!(node.stop()?.success());
     assert_eq!(count(r#""action":"send "#)?, KILLS);
+    assert_eq!(count("agent.run_ended")?, KILLS);
     assert_eq!(count("audit_gap")?, 0);
     Ok(())
 }
