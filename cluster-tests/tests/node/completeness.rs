@@ -52,6 +52,9 @@ fn agent_that_may_not_run_is_not_listed_as_running() -> Result<()> {
         succeed(&home, &format!("caxton {command}"))?;
         let listed = succeed(&home, "caxton agent list --jq '.items[].state'")?;
         assert_eq!(listed, state, "{command}");
+        let selected =
+            format!("caxton api GET '/api/v1/agents?state={state}' --jq '.items[].name'");
+        assert_eq!(succeed(&home, &selected)?, "echo", "{command}");
     }
     Ok(())
 }

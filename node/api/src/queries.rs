@@ -45,7 +45,7 @@ pub struct ChangesQuery {
 pub struct AgentsQuery {
     /// Only agents of this tenant.
     pub tenant: Option<String>,
-    /// Only agents in this state: `running`, `starting`, `restarting`, `stopped` or `failed`.
+    /// Only agents in this state: `running`, `starting`, `restarting`, `stopped`, `failed`, `suspended` or `frozen`.
     pub state: Option<String>,
     /// Maximum number of items on the page, 1 to 1,000; absent: 100.
     #[cfg_attr(test, param(minimum = 1, maximum = 1000))]

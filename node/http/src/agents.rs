@@ -37,7 +37,15 @@ use super::{
 };
 
 /// States of an agent.
-const STATES: [&str; 5] = ["running", "starting", "restarting", "stopped", "failed"];
+const STATES: [&str; 7] = [
+    "running",
+    "starting",
+    "restarting",
+    "stopped",
+    "failed",
+    "suspended",
+    "frozen",
+];
 
 pub(crate) async fn list_agents(call: &Call) -> Answer<Json<Page<Agent>>> {
     let query: AgentsQuery = call.query()?;

@@ -147,7 +147,15 @@ pub(super) async fn all(visit: &Visit) -> Fetched<Page> {
                 "state",
                 "State",
                 state,
-                &["running", "starting", "restarting", "stopped", "failed"],
+                &[
+                    "running",
+                    "starting",
+                    "restarting",
+                    "stopped",
+                    "failed",
+                    "suspended",
+                    "frozen",
+                ],
             ),
         ],
     );
