@@ -194,7 +194,7 @@ fn absent_member_rejoins_after_an_emergency_rotation_unless_revoked() -> Result<
         ExpectMembers(0, ALIVE.into()),
         ExpectMembers(1, ALIVE.into()),
         ExpectMembers(2, ALIVE.into()),
-        Run(0, vec!["security", "rotate-root"]),
+        Run(0, vec!["security", "rotate-root", "--yes"]),
         ExpectMembers(2, ALIVE.into()),
         // A node whose certificate was revoked cannot rejoin with its key.
         Run(

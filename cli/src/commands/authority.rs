@@ -122,7 +122,7 @@ pub(super) async fn rotate(
         let question = Question {
             effect: &security::effect(kind, &domain),
             answer: &domain,
-            yes: security::is_confirmed(app, kind, yes),
+            yes,
         };
         question.about(app, &client, &request).await?;
     }

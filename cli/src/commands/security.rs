@@ -236,18 +236,6 @@ pub(super) fn effect(kind: RotationKind, domain: &str) -> String {
     }
 }
 
-/// Whether a rotation needs no prompt. Without a terminal a new root needs none, so that older scripts keep working.
-pub(super) fn is_confirmed(app: &App, kind: RotationKind, yes: bool) -> bool {
-    let is_assumed =
-        kind == RotationKind::Root && !yes && !app.terminal.can_ask() && !app.global.is_dry_run;
-    if is_assumed {
-        app.terminal.hint(
-            "  continuing without confirmation, because there is no terminal: use --yes in scripts",
-        );
-    }
-    yes || is_assumed
-}
-
 pub(super) fn refused(error: &CaError) -> CliError {
     let (code, exit): (&Code, Exit) = match error.fault() {
         Responsible::Input => (&explain::INPUT, Exit::Usage),

@@ -56,7 +56,8 @@ async fn context_trusts_the_new_root_after_a_rotation() -> Result<()> {
     };
     assert_eq!(key(&before)?, key(&after)?);
 
-    let rotated = home.run(["security", "rotate-root"])?.expect(0)?;
+    home.run(["security", "rotate-root"])?.expect(2)?;
+    let rotated = home.run(["security", "rotate-root", "--yes"])?.expect(0)?;
     let advice = "contexts of operators get the new root automatically";
     assert!(rotated.stderr.contains(advice), "{}", rotated.stderr);
     Ok(())

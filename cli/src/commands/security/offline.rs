@@ -4,9 +4,7 @@ use std::{io, path::Path, time::SystemTime};
 
 use caxton_api::types::{DryRun, NewRotation};
 
-use super::{
-    super::confirm::Question, App, effect, is_confirmed, passphrase, passphrase_file, refused, show,
-};
+use super::{super::confirm::Question, App, effect, passphrase, passphrase_file, refused, show};
 use crate::{
     args::{InitCa, PassphraseFrom, SetCrlLifetime},
     error::CliError,
@@ -168,7 +166,7 @@ pub(super) fn rotate(
     Question {
         effect: &effect(new.kind, &domain),
         answer: &domain,
-        yes: is_confirmed(app, new.kind, yes),
+        yes,
     }
     .ask(app)?;
     let rotation = Rotation::try_from(new).map_err(|error| refused(&error))?;
