@@ -116,7 +116,7 @@ pub trait Refusals: Send + Sync + 'static {
 
 /// Finds agents of a tenant by the services they offer.
 pub trait Directory: Send + Sync + 'static {
-    /// Running agents of `tenant` that offer `service`, sorted, at most 64.
+    /// Running agents of `tenant` that offer `service`, sorted.
     fn find(&self, tenant: &TenantId, service: &str) -> Vec<Address>;
 }
 

@@ -115,7 +115,7 @@ const char *caxton_send(caxton_outgoing_t message);
 // Sends an `inform` to all subscribers of a topic in the same tenant, and returns its id. No subscriber is no error.
 // For other content or another delivery, call `caxton_send` with the receiver `topic:NAME`.
 const char *caxton_publish(const char *topic, const char *text);
-// Running agents of the same tenant that offer a service, sorted, 64 at most. A NULL follows the last one.
+// Running agents of the same tenant that offer a service, sorted. A NULL follows the last one.
 const char *const *caxton_find(const char *service);
 // The id of a conversation that belongs to another one. The same arguments always give the same id, as in all SDKs.
 const char *caxton_sub_conversation(const char *conversation, const char *part);

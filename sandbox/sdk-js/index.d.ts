@@ -200,7 +200,7 @@ export function subscribe(topic: string): void;
 /** Ends a subscription, if it exists. Throws `Invalid` for a topic of the deployment. */
 export function unsubscribe(topic: string): void;
 
-/** Running agents of the same tenant that offer a service, sorted, 64 at most. */
+/** Running agents of the same tenant that offer a service, sorted. */
 export function find(service: string): string[];
 
 /** Durable keys, by default of up to 256 bytes with values of up to 64 KiB. Reads see the writes of the same reaction. */

@@ -14,9 +14,6 @@ use crate::host::NewTimer;
 use crate::state::State;
 use crate::wasi;
 
-/// Limit of names that `find` returns, as defined in `wit/agent.wit`.
-pub(crate) const FOUND_MAX: usize = 64;
-
 /// A linker with the imports of the world and the part of WASI that all programs share.
 pub(crate) fn linker(engine: &wasmtime::Engine) -> Result<Linker<State>> {
     let mut linker = Linker::new(engine);
@@ -55,7 +52,6 @@ impl messaging::Host for State {
         self.charge()?;
         let mut found = self.host.find(&service);
         found.sort_unstable();
-        found.truncate(FOUND_MAX);
         Ok(found)
     }
 }

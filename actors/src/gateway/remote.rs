@@ -44,7 +44,6 @@ pub(super) use tokens::{ArrivedTokens, is_about_issuer, issued_by_its_node};
 use super::{
     handle::Gateway,
     order::{Accepted, Refusal},
-    routes::FOUND_MAX,
 };
 use crate::{
     envelope::{Envelope, Performative, Step},
@@ -111,7 +110,7 @@ impl Gateway {
         self.0.remote.others.get()
     }
 
-    /// Running agents of `tenant` in the whole cluster that offer `service`, sorted, at most 64.
+    /// Running agents of `tenant` in the whole cluster that offer `service`, sorted.
     #[must_use]
     pub fn find(&self, tenant: &TenantId, service: &str) -> Vec<Address> {
         let mut found = self.0.routes.find(tenant, service);
@@ -120,7 +119,6 @@ impl Gateway {
             found.extend(remote.filter(|agent| self.is_on_running_node(agent)));
             found.sort();
             found.dedup();
-            found.truncate(FOUND_MAX);
         }
         found
     }

@@ -10,9 +10,6 @@ use caxton_capabilities::{Address, Name, TenantId, Topic};
 use super::{AgentPort, Home};
 use crate::ports::{Desired, Directory};
 
-/// Limit of agents in a search result.
-pub(super) const FOUND_MAX: usize = 64;
-
 /// Parts of the table of ports besides the first.
 const OTHERS: usize = 15;
 
@@ -260,14 +257,7 @@ impl Directory for Routes {
         let services = self.services.read().unwrap_or_else(PoisonError::into_inner);
         services
             .get(&(tenant.clone(), service))
-            .map(|offers| {
-                offers
-                    .iter()
-                    .filter(running)
-                    .take(FOUND_MAX)
-                    .cloned()
-                    .collect()
-            })
+            .map(|offers| offers.iter().filter(running).cloned().collect())
             .unwrap_or_default()
     }
 }

@@ -72,7 +72,7 @@ pub trait RemoteAgents: Send + Sync + 'static {
     /// Whether agents may be missing, because this node has not caught up with the cluster since its start.
     fn is_behind(&self) -> bool;
 
-    /// Agents of `tenant` on other nodes that offer `service`, sorted, at most 64.
+    /// Agents of `tenant` on other nodes that offer `service`, sorted.
     fn find(&self, tenant: &TenantId, service: &str) -> Vec<Address>;
 
     /// The same without a limit. They may include agents of this node, and removed ones.

@@ -53,8 +53,6 @@ pub use repair::Repair;
 use self::{index::Place, partitions::Partitions};
 use crate::state::{SignedState, has_control_group};
 
-/// Agents that a search returns.
-const FOUND_MAX: usize = 64;
 /// How long a writer waits for the change that its own conflicts with.
 const CATCH_UP: Duration = Duration::from_secs(1);
 /// Delay before keys are written or trusted again after an error.
@@ -464,7 +462,7 @@ impl RemoteAgents for Directory {
         let others = offering
             .iter()
             .filter(|agent| self.node_of(agent).is_some() || self.partition_of(agent).is_some());
-        others.take(FOUND_MAX).cloned().collect()
+        others.cloned().collect()
     }
 
     fn offering(&self, tenant: &TenantId, service: &Name) -> Arc<BTreeSet<Address>> {

@@ -53,7 +53,7 @@ impl Context {
         self.host.send(message)
     }
 
-    /// Running agents of the same tenant that offer a service, sorted, 64 at most.
+    /// Running agents of the same tenant that offer a service, sorted.
     #[must_use]
     pub fn find(&self, service: &str) -> Vec<String> {
         self.host.find(service)

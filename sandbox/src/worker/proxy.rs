@@ -144,8 +144,10 @@ impl Host for Proxy {
     }
 
     fn find(&self, service: &str) -> Vec<String> {
-        self.call(Call::Find(service.to_owned()))
-            .unwrap_or_default()
+        let found: String = self
+            .call(Call::Find(service.to_owned()))
+            .unwrap_or_default();
+        found.lines().map(str::to_owned).collect()
     }
 
     fn kv_get(&self, key: &str) -> Result<Option<Vec<u8>>, AgentError> {

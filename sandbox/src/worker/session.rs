@@ -11,7 +11,6 @@ use super::protocol::{Call, Effects};
 use super::wire::{Wire, put_frame};
 use crate::draft::{LIST_MAX, Over, ReactionDraft};
 use crate::host::RANDOM_PART_BYTES;
-use crate::link::FOUND_MAX;
 use crate::log_budget::{LineDecision, LogBudget, one_line};
 use crate::{
     AgentError, CallError, ExternalEvent, Fault, Host, Limits, Message, Outgoing, Reaction, clock,
@@ -86,12 +85,8 @@ impl Session {
             Call::Narrow(limits) => reply(&host.narrow(&limits), out),
             Call::Delegate(receiver, limits) => reply(&host.delegate(&receiver, &limits), out),
             Call::ActForSender => reply(&host.act_for_sender(), out),
-            Call::Find(service) => {
-                let mut found = host.find(&service);
-                found.sort_unstable();
-                found.truncate(FOUND_MAX);
-                reply(&Ok(found), out);
-            }
+            // One name in each line: a service can have more agents than a list of the protocol.
+            Call::Find(service) => reply(&Ok(host.find(&service).join("\n")), out),
             Call::Get(key) => reply(&self.draft.get(&self.limits, host, &key), out),
             Call::Keys(prefix, after, limit) => {
                 let keys = host.kv_keys(&prefix, after.as_deref(), limit.min(LIST_MAX));

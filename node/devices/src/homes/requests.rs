@@ -29,6 +29,9 @@ use crate::{
     relay::{ToGateway, ToHome},
 };
 
+/// Agents in an answer to `find`. With the longest addresses they take 198 kB, and a line to a device has at most 256 KiB.
+const FOUND_MAX: usize = 1_500;
+
 /// Lines of one agent that wait: the open requests of its stream and its WebSockets, and the lines without an answer.
 const QUEUE_MAX: usize = 16 * OPEN_REQUESTS_MAX;
 /// The bytes of all that wait on this node, above which each agent may have only one.
@@ -203,13 +206,21 @@ impl Devices {
                 .await
                 .err()
                 .map(failed(r#ref)),
-            Request::Find { r#ref, service } => Some(Event::Found {
-                r#ref,
-                agents: self
+            Request::Find { r#ref, service } => {
+                let agents = self
                     .parts
                     .messages
-                    .find(&presence.port.address.tenant, &service),
-            }),
+                    .find(&presence.port.address.tenant, &service);
+                Some(if agents.len() > FOUND_MAX {
+                    let detail = format!(
+                        "{} agents offer the service, but a device can list {FOUND_MAX}",
+                        agents.len()
+                    );
+                    Event::error(Some(r#ref), "too-large", detail)
+                } else {
+                    Event::Found { r#ref, agents }
+                })
+            }
             Request::Status { r#ref } | Request::Endpoint { r#ref } => Some(Event::error(
                 Some(r#ref),
                 "invalid",

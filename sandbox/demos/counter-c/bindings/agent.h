@@ -242,7 +242,7 @@ extern void caxton_agent_log_write(caxton_agent_log_level_t level, agent_string_
 // Imported Functions from `caxton:agent/messaging@0.1.0`
 // Queues a message; it leaves when the reaction returns `ok`. Returns the message's id.
 extern bool caxton_agent_messaging_send(caxton_agent_messaging_outgoing_t *message, agent_string_t *ret, caxton_agent_messaging_agent_error_t *err);
-// Names (`tenant/agent`) of running agents of the same tenant that offer a service, sorted, 64 at most.
+// Names (`tenant/agent`) of running agents of the same tenant that offer a service, sorted.
 extern void caxton_agent_messaging_find(agent_string_t *service, agent_list_string_t *ret);
 
 // Imported Functions from `caxton:agent/kv@0.1.0`

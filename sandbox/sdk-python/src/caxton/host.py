@@ -185,7 +185,7 @@ def delete_entity() -> None:
 
 
 def find(service: str) -> list[str]:
-    """Running agents of the same tenant that offer a service, sorted, 64 at most."""
+    """Running agents of the same tenant that offer a service, sorted."""
     return current().find(to_text(service, "service"))
 
 
