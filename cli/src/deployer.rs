@@ -25,7 +25,7 @@ use crate::{
     error::CliError,
     exit::Exit,
     explain,
-    node::{demo_digest, demo_imports, released_demo_digest},
+    node::{demo_digest, demo_imports},
 };
 
 /// The file of the key, in the folder of the contexts.
@@ -59,20 +59,11 @@ pub async fn deploy(
         Some(imports) => imports,
         None => imports_of(client, agent, &deployment.program).await?,
     };
-    let deploy = async |program: [u8; 32]| {
-        let signed = signed(signer.key(), agent, deployment, program, imports.clone())?;
-        signer
-            .known(client, async || send(client, agent, &signed, timeout).await)
-            .await
-    };
-    let deployed = deploy(digest(&deployment.program)?).await;
-    let is_refused = matches!(&deployed, Err(error) if error.code == codes::NOT_SIGNED.code);
-    let demo = deployment.program.strip_prefix("demo:");
-    match demo.and_then(released_demo_digest) {
-        // A node of the first release has the demo of that release.
-        Some(released) if is_refused => deploy(released).await.or(deployed),
-        _ => deployed,
-    }
+    let program = digest(&deployment.program)?;
+    let signed = signed(signer.key(), agent, deployment, program, imports)?;
+    signer
+        .known(client, async || send(client, agent, &signed, timeout).await)
+        .await
 }
 
 /// The user's key and its file.

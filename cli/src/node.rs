@@ -39,7 +39,7 @@ pub use caxton_node::{
 };
 pub(crate) use caxton_node::{
     config, damaged_files, data_file, demo_digest, demo_imports, demo_names, durable, is_encrypted,
-    recovery, released_demo_digest, scheduled_backups, store,
+    recovery, scheduled_backups, store,
 };
 
 /// The argument with which a node starts this program as its compile process.

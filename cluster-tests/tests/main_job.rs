@@ -154,7 +154,7 @@ fn word_counts_match_the_shell_and_every_hop_is_traced() -> Result<()> {
 
 #[test]
 fn demos_of_the_first_release_run_unchanged() -> Result<()> {
-    let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("../sandbox/demos/wasm/released");
+    let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/demos");
     let home = Home::new(binary())?.with_slow_compiler();
     let _node = home.start_node(&["--ephemeral"])?;
     // Python's interpreter takes longer to compile than all the others together.
@@ -166,9 +166,16 @@ fn demos_of_the_first_release_run_unchanged() -> Result<()> {
             program = home.path().join(format!("{agent}.wasm"));
             fs::write(&program, zstd::decode_all(packed)?)?;
         }
-        // The services, protocols and limits of the demo apply to its program of any release.
-        home.run(["agent", "deploy", &*program.to_string_lossy()])?
-            .expect(0)?;
+        let program = program.to_string_lossy();
+        let mut deploy = vec!["agent", "deploy", &program];
+        deploy.extend(
+            "--protocol request --protocol contract-net --limit cpu=10s --limit wall=30s"
+                .split(' '),
+        );
+        if agent != "dispatcher" {
+            deploy.extend(["--service", "word-count"]);
+        }
+        home.run(deploy)?.expect(0)?;
     }
     let send = ["message", "send", "--to", "dispatcher", "--wait"];
     let text = ["--content", "One two, two", "--timeout", "120s"];

@@ -70,14 +70,6 @@ pub fn demo_digest(name: &str) -> Option<[u8; 32]> {
         .map(|digest| digest.0)
 }
 
-/// SHA-256 of a demo program in the first release, if it was another program.
-#[must_use]
-pub fn released_demo_digest(name: &str) -> Option<[u8; 32]> {
-    caxton_runtime::demos::Demo::find(name)?
-        .released_digest()
-        .map(|digest| digest.0)
-}
-
 /// The interfaces that a built-in demo program imports.
 #[must_use]
 pub fn demo_imports(name: &str) -> Option<&'static [&'static str]> {

@@ -28,8 +28,8 @@ WIT_BINDGEN=0.63.0
 
 RUST_AGENTS=(echo tally ping pong counter-rust dispatcher relay script assistant chat)
 ALL_AGENTS=("${RUST_AGENTS[@]}" counter-c counter-js counter-python)
-# Kept as patches of their programs in wasm/released, because they are large and differ little from those.
-PATCHED=" script counter-js counter-python "
+# Kept compressed, because they are large.
+COMPRESSED=" script counter-js counter-python "
 # These have features of the SDK.
 WITH_FEATURES=" relay script assistant chat "
 
@@ -173,7 +173,7 @@ kept_value() { # kept_value AGENT KEY
 }
 
 # A program also describes the interfaces of the SDK that it does not use, and these grow. If nothing else differs, the
-# checked-in program stays: released command lines sign its hash.
+# checked-in program stays, and so does its hash.
 keep_if_same_code() {
   local built="$OUT/$1.wasm" kept="$KEPT/$1.wasm" strip=("$PY/wasm-tools" strip --delete '^component-type')
   [[ -f $kept ]] || return 0
@@ -201,17 +201,15 @@ check() {
   return $bad
 }
 
-# zstd_patch AGENT ARGUMENT…: makes or applies a patch of the agent's released program, and prints the result.
-zstd_patch() {
+zstd_print() {
   need zstd "apt-get install zstd"
-  zstd -qq --decompress --force "$KEPT/released/$1.wasm.zst" -o "$OUT/$1.released"
-  zstd -qq --stdout --patch-from="$OUT/$1.released" "${@:2}"
+  zstd -qq --stdout "$@"
 }
 
 # The checked-in file must be the one that the manifest names.
 check_kept() {
   local agent=$1 want=$2 found
-  if [[ $PATCHED == *" $agent "* ]]; then found=$(zstd_patch "$agent" --decompress "$KEPT/$agent.patch.zst" | sha256sum | cut -d' ' -f1)
+  if [[ $COMPRESSED == *" $agent "* ]]; then found=$(zstd_print --decompress "$KEPT/$agent.wasm.zst" | sha256sum | cut -d' ' -f1)
   else found=$(sha "$KEPT/$agent.wasm"); fi
   [[ $found == "$want" ]] || { echo "$agent: the file in wasm/ is not the one in manifest.toml"; return 1; }
 }
@@ -220,7 +218,7 @@ update() {
   mkdir -p "$KEPT"
   local agent
   for agent in "${AGENTS[@]}"; do
-    if [[ $PATCHED == *" $agent "* ]]; then zstd_patch "$agent" -19 "$OUT/$agent.wasm" >"$KEPT/$agent.patch.zst"
+    if [[ $COMPRESSED == *" $agent "* ]]; then zstd_print -19 "$OUT/$agent.wasm" >"$KEPT/$agent.wasm.zst"
     else install -m 644 "$OUT/$agent.wasm" "$KEPT/$agent.wasm"; fi
   done
   { echo "# Written by build.sh --update. The hash and the size are those of the uncompressed file."

@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use caxton_access::manifests::{DeployerManifest, DeploymentRequest, NotSigned};
 use caxton_actors::{
     envelope::Protocol,
-    ports::{AgentRecord, CanaryShare, Digest, unix_ms},
+    ports::{AgentRecord, CanaryShare, unix_ms},
     registry,
     timers::next_occurrence,
 };
 use caxton_api::types::{self, Deployment};
 use caxton_capabilities::{
-    Address, EntityTerms, Environment, Grant, Name, Refusal, Schedule, SignedManifest, Triggers,
+    Address, EntityTerms, Environment, Grant, Name, Refusal, Schedule, Triggers,
     environment::digests,
     triggers::{SCHEDULES_MAX, TOPICS_MAX},
 };
@@ -106,8 +106,7 @@ pub(super) async fn checked(
 
 /// The program of a deployment. If it was uploaded to another node, it is fetched from there.
 async fn resolved(caller: &Caller, node: &Permitted, body: &Deployment) -> Answer<Resolved> {
-    let signed = signed_program(body);
-    let found = node.wasm.resolve_signed(&body.program, signed).await;
+    let found = node.wasm.resolve(&body.program).await;
     let (Err(ResolveError::UnknownDigest(digest)), Some(partitions)) = (&found, &node.partitions)
     else {
         return Ok(found?);
@@ -123,13 +122,7 @@ async fn resolved(caller: &Caller, node: &Permitted, body: &Deployment) -> Answe
         node.wasm.upload(program.into()).await?;
     }
     drop(arriving);
-    Ok(node.wasm.resolve_signed(&body.program, signed).await?)
-}
-
-/// The program in the manifest, which is not verified yet: it only selects one of a demo's programs.
-fn signed_program(body: &Deployment) -> Option<Digest> {
-    let manifest = SignedManifest::from_text(body.manifest.as_deref()?).ok()?;
-    Some(Digest(manifest.manifest().contents().program))
+    Ok(node.wasm.resolve(&body.program).await?)
 }
 
 /// What a manifest states about the program.

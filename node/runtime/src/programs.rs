@@ -184,27 +184,13 @@ impl Wasm {
     /// # Errors
     /// See [`ResolveError`].
     pub async fn resolve(&self, text: &str) -> Result<Resolved, ResolveError> {
-        self.resolve_signed(text, None).await
-    }
-
-    /// [`Self::resolve`] for a deployer who signed the program `signed`. For a command line of the first release, a demo is
-    /// the program of that release.
-    ///
-    /// # Errors
-    /// See [`ResolveError`].
-    pub async fn resolve_signed(
-        &self,
-        text: &str,
-        signed: Option<Digest>,
-    ) -> Result<Resolved, ResolveError> {
         if let Some(name) = text.strip_prefix("demo:") {
             let demo = Demo::find(name).ok_or_else(|| ResolveError::UnknownDemo {
                 known: DEMOS.iter().map(|demo| demo.name).collect(),
             })?;
-            let signed = demo.signed_digest(signed);
-            let digest = match signed.filter(|digest| self.is_stored(*digest)) {
+            let digest = match demo.digest().filter(|digest| self.is_stored(*digest)) {
                 Some(digest) => digest,
-                None => self.store_demo(demo, signed).await?,
+                None => self.store_demo(demo).await?,
             };
             return Ok(Resolved {
                 digest,
@@ -222,16 +208,13 @@ impl Wasm {
         Ok(Resolved { digest, demo })
     }
 
-    async fn store_demo(
-        &self,
-        demo: &'static Demo,
-        digest: Option<Digest>,
-    ) -> Result<Digest, UploadError> {
+    async fn store_demo(&self, demo: &'static Demo) -> Result<Digest, UploadError> {
+        let digest = demo.digest();
         let _arriving = OptionFuture::from(digest.map(|digest| self.arrivals.lock(digest))).await;
         if let Some(digest) = digest.filter(|digest| self.is_stored(*digest)) {
             return Ok(digest);
         }
-        let program = tokio::task::spawn_blocking(move || demo.program(digest))
+        let program = tokio::task::spawn_blocking(move || demo.program())
             .await
             .map_err(|_stopping| UploadError::Stopping)?
             .map_err(UploadError::Demo)?;

@@ -367,7 +367,6 @@ impl Outgoing {
     }
 }
 
-// Declared last: released demos contain line numbers of this file, and must keep their hashes.
 #[cfg(feature = "tasks")]
 pub mod tasks;
 
