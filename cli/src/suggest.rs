@@ -27,7 +27,7 @@ pub(crate) fn nearest<'a>(typed: &str, names: impl Iterator<Item = &'a str>) -> 
 }
 
 /// Words of other tools, and the commands that do the same here.
-const ELSEWHERE: [(&str, &str); 15] = [
+const ELSEWHERE: [(&str, &str); 19] = [
     ("deploy", "agent deploy"),
     ("logs", "agent logs"),
     ("send", "message send"),
@@ -36,12 +36,16 @@ const ELSEWHERE: [(&str, &str); 15] = [
     ("members", "cluster members"),
     ("agent create", "agent deploy"),
     ("agent get", "agent show"),
+    ("agent inspect", "agent show"),
+    ("agent delete", "agent delete"),
     ("agent restart", "node actors restart"),
     ("apikey delete", "revoke key"),
+    ("apikey revoke", "revoke key"),
     ("context use", "context select"),
     ("node delete", "cluster delete"),
     ("node drain", "cluster drain"),
     ("operator create", "operator set"),
+    ("token revoke", "revoke token"),
     ("--json", "--output=json"),
 ];
 

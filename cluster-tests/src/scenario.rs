@@ -259,7 +259,7 @@ impl Cluster {
             let founding = [
                 "cluster",
                 "init",
-                "--name",
+                "--trust-domain",
                 "test.example",
                 "--data",
                 &data,

@@ -29,12 +29,7 @@ pub enum OperatorCommand {
         #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, required_unless_present = "remove")]
         add: Option<PathBuf>,
         /// ID of the key to delete, or its beginning
-        #[arg(
-            long = "delete",
-            alias = "remove",
-            value_name = "ID",
-            conflicts_with = "add"
-        )]
+        #[arg(long = "delete", value_name = "ID", conflicts_with = "add")]
         remove: Option<String>,
     },
     /// Issue a client certificate, with which an operator authenticates instead of an API key
@@ -63,9 +58,6 @@ pub struct MakeCertificate {
     /// Lifetime, 1h to 100d
     #[arg(long, value_name = "TIME", default_value = "30d", value_parser = parse_duration)]
     pub ttl: Duration,
-    /// Former name of `--ttl`, in days
-    #[arg(long, hide = true, value_name = "N", conflicts_with = "ttl", value_parser = clap::value_parser!(u64).range(1..=100))]
-    pub days: Option<u64>,
     /// Use P-384, for clients that do not support ML-DSA; not post-quantum
     #[arg(long)]
     pub classical: bool,
@@ -97,16 +89,6 @@ pub struct SetOperator {
 pub enum ApiKeyCommand {
     /// Create an API key and print it once
     Create(CreateApiKey),
-    /// Former name of `caxton revoke key`
-    #[command(hide = true)]
-    Revoke {
-        /// Name of the key
-        #[arg(add = complete::names(&resources::API_KEY))]
-        name: String,
-        /// Reason and confirmation.
-        #[command(flatten)]
-        options: RevokeOptions,
-    },
 }
 
 /// `caxton apikey create`.
@@ -330,12 +312,11 @@ mod tests {
             "operator reinstate ada",
             "operator certificate ada --out d",
             "operator certificate ada --out d --ttl 12h",
-            "operator certificate ada --out d --days 100 --classical",
+            "operator certificate ada --out d --ttl 100d --classical",
             "context add prod --server u --ca-file c --certificate c --certificate-key-file k",
             "apikey create laptop",
             "apikey create laptop --operator ada --scope observe\u{a0}acme/* --from 192.0.2.0/24 --ttl 30d --out k",
             "apikey ls",
-            "apikey revoke laptop --reason lost --yes",
             "tenant create acme --agents 3",
             "tenant quota acme",
             "tenant quota acme --memory 1GiB --in-flight 64KiB --storage 5 --messages 100 --cpu 250",
@@ -359,9 +340,6 @@ mod tests {
         for line in [
             "operator set",
             "operator certificate ada",
-            "operator certificate ada --out d --days 0",
-            "operator certificate ada --out d --days 101",
-            "operator certificate ada --out d --days 7 --ttl 7d",
             "context add prod --server u --ca-file c --certificate c",
             "context add prod --server u --ca-file c --certificate-key-file k",
             "apikey create",

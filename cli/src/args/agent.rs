@@ -150,7 +150,7 @@ pub struct Logs {
     #[arg(value_name = "AGENT", add = ArgValueCandidates::new(complete::agents))]
     pub agents: Vec<String>,
     /// Keep showing new lines until Ctrl-C
-    #[arg(short = 'w', long = "watch", short_alias = 'f', alias = "follow")]
+    #[arg(short = 'w', long = "watch", short_alias = 'f')]
     pub follow: bool,
     /// Show only the last N lines
     #[arg(long, value_name = "N")]

@@ -107,7 +107,7 @@ impl EventFilter {
 #[derive(Args, Debug)]
 pub struct VerifyAudit {
     /// Folder of the log
-    #[arg(long = "dir", alias = "folder", value_name = "DIR", value_hint = ValueHint::DirPath, required_unless_present = "export", conflicts_with = "export")]
+    #[arg(long = "dir", value_name = "DIR", value_hint = ValueHint::DirPath, required_unless_present = "export", conflicts_with = "export")]
     pub folder: Option<PathBuf>,
     /// Export to verify; --head determines how many of its lines are verified
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, requires = "head", conflicts_with = "growing")]

@@ -74,9 +74,6 @@ If no control node can lead any more, first stop one that remains, and run this 
         #[arg(short, long)]
         yes: bool,
     },
-    /// Former name of `caxton cluster members --watch --changes`
-    #[command(hide = true)]
-    Watch,
     /// Delete a member: revoke its certificates and free its name
     Delete {
         /// Name of the member
@@ -110,7 +107,7 @@ If no control node can lead any more, first stop one that remains, and run this 
 #[derive(Args, Clone, Debug)]
 pub struct InitCluster {
     /// Trust domain of the cluster, part of every identity
-    #[arg(long = "trust-domain", alias = "name", value_name = "NAME")]
+    #[arg(long = "trust-domain", value_name = "NAME")]
     pub name: String,
     /// Data folder of the first node
     #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]

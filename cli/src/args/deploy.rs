@@ -32,7 +32,7 @@ pub struct Deploy {
     #[arg(long, help_heading = "Access")]
     pub grant: bool,
     /// Show what would change without deploying; exit 8 if something would
-    #[arg(long = "dry-run", alias = "plan", help_heading = "Safety")]
+    #[arg(long = "dry-run", help_heading = "Safety")]
     pub plan: bool,
     /// Deploy only if this is the current version; 0 means "does not exist yet"
     #[arg(long, value_name = "N", help_heading = "Safety")]

@@ -34,13 +34,9 @@ pub enum MessageCommand {
         #[arg(short, long)]
         watch: bool,
     },
-    /// Former name of `caxton message list --watch`
-    #[command(hide = true)]
-    Stream(Stream),
     /// Show the trace of a message: each hop, the rule that permitted it, and timing
     Trace(TraceRef),
     /// Show the delivery status of a durable message or dead letter
-    #[command(alias = "status")]
     Show {
         /// Message ID, or its beginning
         message: String,

@@ -9,11 +9,11 @@ mod console;
 mod database;
 mod deploy;
 mod device;
+#[cfg(test)]
+mod documented_tests;
 mod entity;
 pub mod examples;
 mod external;
-#[cfg(test)]
-mod former_names_tests;
 mod machine;
 mod message;
 mod node;
@@ -213,7 +213,7 @@ pub enum Command {
     #[command(subcommand)]
     Revoke(RevokeCommand),
     /// Create, deploy and manage agents
-    #[command(subcommand, alias = "agents")]
+    #[command(subcommand)]
     Agent(Box<AgentCommand>),
     /// List, show and delete the entities of an agent
     #[command(subcommand, alias = "entities")]

@@ -190,14 +190,4 @@ mod tests {
         assert!(is_confirmed("caxton agent revoke laptop --immediate"));
         assert!(!is_confirmed("caxton agent revoke laptop --reason lost"));
     }
-
-    #[test]
-    fn group_remove_is_another_word_for_delete() {
-        let words = ["caxton", "group", "delete", "staff", "laptop"].map(Into::into);
-        let command = parse(&words).unwrap().command;
-        assert!(matches!(
-            command,
-            Some(Command::Group(GroupCommand::Delete(_)))
-        ));
-    }
 }

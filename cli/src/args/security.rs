@@ -33,13 +33,6 @@ The private keys are stored in DIR/keys, encrypted with the passphrase. Root key
     /// Renew a certificate that is about to expire, with a new key
     #[command(name = "renew-cert")]
     RenewCert(RenewCert),
-    /// Former name of `caxton security show FILE`
-    #[command(hide = true)]
-    Inspect {
-        /// PEM or DER files
-        #[arg(required = true, value_name = "FILE", value_hint = ValueHint::FilePath)]
-        files: Vec<PathBuf>,
-    },
     /// Verify a certificate chain; exit 1 if it is not trusted
     Verify(Verify),
     /// Revoke certificates
@@ -193,7 +186,6 @@ mod tests {
             "gen-cert --node-id n1 --ca-cert ./ca.crt --ca-key ./ca.key --out ./certs/",
             "renew-cert --before-expiry 30d",
             "renew-cert --dir ca --cert c --out o --before-expiry 45d",
-            "inspect a b",
             "verify --dir ca c",
             "verify --bundle b c",
             "revoke --dir ca --serial 01 --reason superseded",
@@ -227,7 +219,6 @@ mod tests {
             "revoke --dir ca --serial 01 --reason ca-compromise",
             "crl --dir ca --format der",
             "emergency-rotate",
-            "inspect",
             "show a --dir ca",
         ] {
             assert!(!parses(line), "{line}");

@@ -5,7 +5,7 @@ use std::{path::PathBuf, time::Duration};
 use clap::{Args, Subcommand, ValueEnum, ValueHint};
 use clap_complete::ArgValueCandidates;
 
-use super::{Paging, RevokeOptions, Watching};
+use super::{Paging, Watching};
 use crate::{complete, values::parse_duration};
 
 /// `caxton token …`.
@@ -41,7 +41,7 @@ pub enum TokenCommand {
         #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
         issuer: PathBuf,
         /// Trust domain of the cluster
-        #[arg(long = "trust-domain", alias = "domain", value_name = "NAME")]
+        #[arg(long = "trust-domain", value_name = "NAME")]
         domain: String,
     },
     /// List the capability tokens of agents, or join tokens; without their secrets
@@ -55,19 +55,6 @@ pub enum TokenCommand {
         /// The flag `--watch`.
         #[command(flatten)]
         watching: Watching,
-    },
-    /// Former name of `caxton revoke token` and `caxton revoke join-token`
-    #[command(hide = true)]
-    Revoke {
-        /// Revoke a join token
-        #[arg(long, conflicts_with_all = ["reason", "yes"])]
-        join: bool,
-        /// ID of the token; for a capability token, the ID of any of its blocks
-        #[arg(add = ArgValueCandidates::new(complete::tokens))]
-        id: String,
-        /// Reason and confirmation.
-        #[command(flatten)]
-        options: RevokeOptions,
     },
 }
 
@@ -105,12 +92,7 @@ pub struct CreateToken {
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, conflicts_with = "join", requires = "domain")]
     pub issuer_key_file: Option<PathBuf>,
     /// Trust domain of the cluster
-    #[arg(
-        long = "trust-domain",
-        alias = "domain",
-        value_name = "NAME",
-        conflicts_with = "join"
-    )]
+    #[arg(long = "trust-domain", value_name = "NAME", conflicts_with = "join")]
     pub domain: Option<String>,
     /// The contents of a capability token.
     #[command(flatten)]
@@ -175,19 +157,8 @@ mod tests {
     #[test]
     fn join_flag_selects_join_tokens() {
         let parses = |line: &str| Cli::try_parse_from(line.split(' ')).is_ok();
-        for line in [
-            "caxton token list",
-            "caxton token list --join",
-            "caxton token revoke id --reason lost --yes",
-            "caxton token revoke --join id",
-        ] {
+        for line in ["caxton token list", "caxton token list --join"] {
             assert!(parses(line), "{line}");
-        }
-        for line in [
-            "caxton token revoke",
-            "caxton token revoke --join id --reason lost",
-        ] {
-            assert!(!parses(line), "{line}");
         }
     }
 }

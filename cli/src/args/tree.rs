@@ -14,11 +14,10 @@ use super::{
 use crate::fixes::Invocation;
 
 /// Each verb with the words that mean the same. Help shows only the verb.
-const VERBS: [(&str, &[&str]); 4] = [
-    ("show", &["inspect"]),
+const VERBS: [(&str, &[&str]); 3] = [
     ("list", &["ls"]),
     ("members", &["list", "ls"]),
-    ("delete", &["remove", "rm"]),
+    ("delete", &["rm"]),
 ];
 
 /// The commands that get `--dry-run` here. The client passes it on to the node. `agent deploy`, `policy apply` and the
@@ -39,7 +38,6 @@ const CHANGING: &[&str] = &[
     "agent unfreeze",
     "agent unpin",
     "apikey create",
-    "apikey revoke",
     "approval approve",
     "approval refuse",
     "cluster delete",
@@ -97,7 +95,6 @@ const CHANGING: &[&str] = &[
     "tenant quota",
     "tenant revoke",
     "token create",
-    "token revoke",
     "tool add",
     "tool approve",
 ];
@@ -140,8 +137,7 @@ fn complete(mut command: Command, path: &str, examples: &[Example]) -> Command {
         command = command.arg(flag.help("Show what the command would do, and change nothing"));
     }
     if let Some((_, words)) = VERBS.iter().find(|(verb, _)| *verb == command.get_name()) {
-        // `security inspect` is a command of its own.
-        command = command.aliases(words.iter().filter(|_| path != "security show"));
+        command = command.aliases(*words);
     }
     let shown = shown_examples(&command, path, examples);
     if !shown.is_empty() {

@@ -103,11 +103,7 @@ fn help_shows_one_verb_for_each_meaning() {
             "{path}"
         );
     }
-    for line in [
-        "caxton operator inspect ada",
-        "caxton agent rm billing",
-        "caxton cluster list",
-    ] {
+    for line in ["caxton agent rm billing", "caxton cluster list"] {
         assert!(parsed(line).is_ok(), "{line}");
     }
 }

@@ -7,7 +7,7 @@ use caxton_api::{
 use reqwest::Method;
 use zeroize::Zeroizing;
 
-use super::{App, files::NewFile, revoke};
+use super::{App, files::NewFile};
 use crate::{
     args::{ApiKeyCommand, CreateApiKey},
     client::Request,
@@ -21,7 +21,6 @@ use crate::{
 pub(super) async fn run(app: &App, command: ApiKeyCommand) -> Result<Exit, CliError> {
     match command {
         ApiKeyCommand::Create(args) => create(app, &args).await,
-        ApiKeyCommand::Revoke { name, options } => revoke::key(app, &name, options).await,
     }
 }
 

@@ -18,14 +18,9 @@ use crate::{
 
 const KEY: &str = "operator.key.pem";
 const CHAIN: &str = "operator.crt.pem";
-const DAY_S: u64 = 86_400;
 
 pub(super) async fn make(app: &App, args: &MakeCertificate) -> Result<(), CliError> {
     let client = app.client()?;
-    let ttl_s = match args.days {
-        Some(days) => days.saturating_mul(DAY_S),
-        None => args.ttl.as_secs(),
-    };
     let (key, request) = if args.classical {
         parts(P384Key::generate())?
     } else {
@@ -33,7 +28,7 @@ pub(super) async fn make(app: &App, args: &MakeCertificate) -> Result<(), CliErr
     };
     let body = NewOperatorCertificate {
         request,
-        ttl_s: Some(ttl_s),
+        ttl_s: Some(args.ttl.as_secs()),
     };
     let path = paths::fill(paths::OPERATOR_CERTIFICATES, &[&args.name]);
     let request = Request::new(Method::POST, path).json(&body)?;

@@ -138,7 +138,7 @@ pub(super) async fn run(app: &App, command: ClusterCommand) -> Result<Exit, CliE
         ClusterCommand::Recover { yes, .. } => recover(app, &client, yes).await,
         ClusterCommand::Drain { member, undo } => drain(app, &client, member, undo).await,
         ClusterCommand::Leave { member, yes } => leave(app, &client, member, yes).await,
-        ClusterCommand::Watch | ClusterCommand::Members { changes: true, .. } => {
+        ClusterCommand::Members { changes: true, .. } => {
             let events = client.stream(Request::get(paths::MEMBERS_STREAM)).await?;
             app.terminal
                 .hint("showing membership changes; stop with Ctrl-C");

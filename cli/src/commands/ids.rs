@@ -115,9 +115,7 @@ fn agent_arguments(command: &mut Command) -> Vec<&mut String> {
         Command::Entity(EntityCommand::Show { entity, .. }) => vec![entity],
         Command::Entity(EntityCommand::Delete(args)) => vec![&mut args.target],
         Command::Message(MessageCommand::Send(args)) => vec![&mut args.to],
-        Command::Message(MessageCommand::Stream(stream) | MessageCommand::List { stream, .. }) => {
-            stream.agents.iter_mut().collect()
-        }
+        Command::Message(MessageCommand::List { stream, .. }) => stream.agents.iter_mut().collect(),
         Command::Message(MessageCommand::DeadLetters(command)) => match command {
             DeadLetterCommand::List { filter, .. } => filter.agent.iter_mut().collect(),
             DeadLetterCommand::Replay(args) => args.batch.filter.agent.iter_mut().collect(),

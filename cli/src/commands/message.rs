@@ -29,9 +29,7 @@ pub(super) async fn run(app: &App, command: MessageCommand) -> Result<Exit, CliE
             );
             Err(error.repeat_with("--watch").command("caxton trace list"))
         }
-        MessageCommand::List { stream: args, .. } | MessageCommand::Stream(args) => {
-            stream(app, args).await
-        }
+        MessageCommand::List { stream: args, .. } => stream(app, args).await,
         MessageCommand::Trace(wanted) => trace::show(app, &wanted).await,
         MessageCommand::Show { message, watching } => {
             let client = app.client()?;

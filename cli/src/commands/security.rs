@@ -46,9 +46,7 @@ fn folder(command: &SecurityCommand) -> Option<&Path> {
         SecurityCommand::Retire(args) => args.ca.dir.as_deref(),
         SecurityCommand::EmergencyRotate(args) => args.ca.dir.as_deref(),
         SecurityCommand::SetCrlLifetime(args) => args.ca.dir.as_deref(),
-        SecurityCommand::Inspect { .. } | SecurityCommand::Verify(_) | SecurityCommand::Show(_) => {
-            None
-        }
+        SecurityCommand::Verify(_) | SecurityCommand::Show(_) => None,
     }
 }
 
@@ -70,7 +68,6 @@ pub(super) async fn run(app: &App, command: SecurityCommand) -> Result<Exit, Cli
         SecurityCommand::InitCa(args) => offline::init(app, &args, now),
         SecurityCommand::GenCert(args) => certificates::generate(app, &args, now),
         SecurityCommand::RenewCert(args) => certificates::renew(app, &args, now),
-        SecurityCommand::Inspect { files } => show_files(app, &files),
         SecurityCommand::Verify(args) => certificates::verify(app, &args, now),
         SecurityCommand::Revoke(args) => match &args.ca.dir {
             Some(dir) => certificates::revoke(app, &args, dir, now),

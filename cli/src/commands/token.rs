@@ -8,7 +8,7 @@ use caxton_api::{
 };
 use reqwest::Method;
 
-use super::{App, listed, revoke, watched};
+use super::{App, listed, watched};
 use crate::{
     args::{CreateToken, TokenCommand},
     client::Request,
@@ -62,8 +62,6 @@ pub(super) async fn run(app: &App, command: TokenCommand) -> Result<Exit, CliErr
             )
             .await
         }
-        TokenCommand::Revoke { join: true, id, .. } => revoke::join_token(app, &id).await,
-        TokenCommand::Revoke { id, options, .. } => revoke::token(app, &id, options).await,
     }
 }
 

@@ -36,8 +36,7 @@ fn former_command_names_still_work() {
     let run = |line: &str| home.run(&line.split(' ').collect::<Vec<_>>());
     for (former, current) in [
         ("context ls", "context list"),
-        ("help policy delete", "help policy remove"),
-        ("help agent inspect", "help agent show"),
+        ("help policy rm", "help policy delete"),
     ] {
         let (old, new) = (run(former), run(current));
         assert_eq!((old.code, old.out), (0, new.out), "{former}");

@@ -25,14 +25,8 @@ fn documented_security_commands_create_an_authority_and_a_certificate() {
     assert_eq!(mode("certs/node.key"), 0o600);
     assert!(home.path().join("certs/node.crt").exists());
     assert!(home.path().join("certs/ca.crt").exists());
-    let show = |name: &str| home.run(&["security", name, "certs/node.crt", "-o", "json"]);
-    let shown = show("show");
+    let shown = home.run(&["security", "show", "certs/node.crt", "-o", "json"]);
     assert!(shown.out.contains("/node/node-1"), "{shown:?}");
-    assert_eq!(
-        show("inspect").out,
-        shown.out,
-        "the former name of the command"
-    );
 }
 
 #[test]

@@ -107,7 +107,7 @@ impl Site {
         let init = [
             "cluster",
             "init",
-            "--name",
+            "--trust-domain",
             "test.example",
             "--data",
             text(&data)?,

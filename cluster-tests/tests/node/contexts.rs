@@ -92,7 +92,7 @@ fn cluster_init_creates_a_context_that_works_once_the_node_runs() -> Result<()> 
     let founding = [
         "cluster",
         "init",
-        "--name",
+        "--trust-domain",
         "acme.example",
         "--data",
         data,

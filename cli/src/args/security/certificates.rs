@@ -29,7 +29,7 @@ pub struct GenCert {
     #[arg(long = "host", value_name = "HOST")]
     pub hosts: Vec<String>,
     /// Lifetime of the certificate, at most 100d
-    #[arg(long = "ttl", alias = "lifetime", value_name = "TIME", default_value = "90d", value_parser = parse_duration)]
+    #[arg(long = "ttl", value_name = "TIME", default_value = "90d", value_parser = parse_duration)]
     pub lifetime: Duration,
 }
 

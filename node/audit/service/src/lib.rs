@@ -72,7 +72,7 @@ pub enum StartAuditError {
     Name(String),
     /// The log is damaged, belongs to another node, or cannot be read.
     #[error(
-        "the audit log `{folder}` cannot be opened: run `caxton audit verify --folder {folder} --key-file {folder}.pub` for the cause; to start a new log, move the folder away and keep it, if it is encrypted with a copy of `encryption.keys`"
+        "the audit log `{folder}` cannot be opened: run `caxton audit verify --dir {folder} --key-file {folder}.pub` for the cause; to start a new log, move the folder away and keep it, if it is encrypted with a copy of `encryption.keys`"
     )]
     Open {
         folder: PathBuf,
