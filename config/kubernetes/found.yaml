@@ -30,7 +30,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: caxton
-          image: localhost/caxton:0.2.0
+          image: localhost/caxton:0.3.0
           # Also writes the first operator's context into the volume, where `kubectl exec caxton-0` finds it.
           args:
             - cluster

@@ -36,7 +36,7 @@ spec:
             matchLabels: {app.kubernetes.io/name: caxton}
       containers:
         - name: caxton
-          image: localhost/caxton:0.2.0
+          image: localhost/caxton:0.3.0
           args: [node, start, --config, /etc/caxton/node.yaml]
           env:
             - name: CAXTON_NODE_NAME
