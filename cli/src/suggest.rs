@@ -37,7 +37,7 @@ const ELSEWHERE: [(&str, &str); 19] = [
     ("agent create", "agent deploy"),
     ("agent get", "agent show"),
     ("agent inspect", "agent show"),
-    ("agent delete", "agent delete"),
+    ("agent remove", "agent delete"),
     ("agent restart", "node actors restart"),
     ("apikey delete", "revoke key"),
     ("apikey revoke", "revoke key"),

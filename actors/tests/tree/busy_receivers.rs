@@ -179,7 +179,7 @@ impl Relays {
     async fn deploy(&self, number: usize, next: usize, fan: usize, asks: bool) -> Arc<AtomicUsize> {
         let (stage, handled) = (self.stage(number), Arc::<AtomicUsize>::default());
         let (world, count) = (Arc::clone(&stage.world), Arc::clone(&handled));
-        let contents: Vec<Arc<[u8]>> = (b'0'..b'9')
+        let contents: Vec<Arc<[u8]>> = (b'0'..=b'9')
             .map(|digit| vec![digit; 512 << 10].into())
             .collect();
         stage.direct(&Self::name(number), move |scene| {

@@ -173,7 +173,7 @@ mod tests {
     use clap::Parser as _;
 
     use super::*;
-    use crate::args::{AgentCommand, Cli, Command, parse};
+    use crate::args::{AgentCommand, Cli, Command};
 
     #[test]
     fn immediate_revocation_needs_no_confirmation() {

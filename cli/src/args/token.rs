@@ -3,10 +3,9 @@
 use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand, ValueEnum, ValueHint};
-use clap_complete::ArgValueCandidates;
 
 use super::{Paging, Watching};
-use crate::{complete, values::parse_duration};
+use crate::values::parse_duration;
 
 /// `caxton token …`.
 #[derive(Subcommand, Debug)]

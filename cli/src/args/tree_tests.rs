@@ -213,7 +213,7 @@ fn invalid_command_lines_keep_their_valid_names() {
     let path =
         |line: &str| invocation(&line.split(' ').map(OsString::from).collect::<Vec<_>>()).path;
     assert_eq!(
-        path("caxton --context agent -q agents kv rm list"),
+        path("caxton --context agent -q agent kv rm list"),
         "agent kv delete"
     );
     assert_eq!(path("caxton -o json agent lsit show"), "agent");

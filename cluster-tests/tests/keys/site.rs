@@ -146,6 +146,13 @@ impl Site {
             .filter(|section| !settings.contains(&format!("{section}:")));
         let unused = Vec::from_iter(unused.map(|section| format!("{section}: {{key_file: none}}")))
             .join("\n");
+        let settings = if settings.contains("encryption:") {
+            settings.to_owned()
+        } else if settings.contains("security: {") {
+            settings.replace("security: {", "security: {require_protection: false, ")
+        } else {
+            format!("{settings}\nsecurity: {{require_protection: false}}")
+        };
         let all = format!(
             "node: {{mode: production}}\n{limits}\nremote: {{listen: '127.0.0.1:0'}}\n{}\n{settings}\n{unused}\n",
             self.keys

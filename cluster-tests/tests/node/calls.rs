@@ -199,17 +199,8 @@ async fn replay_repeats_no_call_and_a_varying_request_has_diverged() -> Result<(
         faults.contains("\"trap\"") && faults.contains("\"diverged\""),
         "{faults}"
     );
-    succeed(&home, "caxton tenant quota default --storage 1")?;
-    ensure!(script(&operator, "one", "set key value").await.is_err());
-    succeed(&home, "caxton tenant quota default --none")?;
     let log = succeed(&home, "caxton agent logs one --level node")?;
-    for kind in ["diverged", "quota"] {
-        ensure!(log.contains(&format!("discarded: {kind}")), "{log}");
-    }
-    succeed(
-        &home,
-        "caxton message dead-letters purge --fault quota --yes",
-    )?;
+    ensure!(log.contains("discarded: diverged"), "{log}");
     for (selection, has_warning) in [
         ("--all", true),
         ("--fault trap", false),

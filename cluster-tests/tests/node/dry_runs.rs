@@ -45,7 +45,7 @@ fn dry_runs_report_their_effect_and_change_nothing() -> Result<()> {
         ("agent delete billing", "2 versions and 1 stored key"),
         ("agent stop echo", "stops agent default/echo"),
         ("agent unpin echo", "from node node-2 into a partition"),
-        ("agent rollback billing", "back to version 1"),
+        ("agent rollback billing --grant", "back to version 1"),
         ("agent freeze --all", "3 agents"),
         ("agent kv set billing rate 1", "stores 1 byte"),
         ("agent kv delete billing rate", "4 bytes"),

@@ -19,10 +19,13 @@ async fn each_entity_begins_with_a_fresh_memory() -> Result<()> {
     )?;
     let program = operator.upload(program).await?;
     let count = |entity: &str| operator.ask(durable(entity, "request", ""));
+    // With a journal, each message would get a new memory.
     for (agent, idle) in [("active", "1h"), ("evicted", "1ms")] {
         succeed(
             &home,
-            &format!("caxton agent deploy {program} --name {agent} --entities --idle-after {idle}"),
+            &format!(
+                "caxton agent deploy {program} --name {agent} --entities --idle-after {idle} --no-journal"
+            ),
         )?;
         for id in 0..50 {
             assert_eq!(count(&format!("default/{agent}/{id}")).await?, "1");

@@ -24,7 +24,7 @@ async fn cancellation_ends_open_calls_and_compensation_survives_a_kill() -> Resu
     assert_eq!(site.ask("job", "get undone").await?, "1");
     site.refuses(
         &format!("caxton run resolve {id} go --content late"),
-        "ended",
+        "another value",
     )
 }
 
