@@ -602,7 +602,8 @@ encryption:
 secrets:
   # File with the key-encryption key of tenants' secrets, in the same form. All nodes of a cluster need the same key;
   # one without it does not run the agents that need secrets. A development node creates one. In production the default
-  # is `secrets.key` beside this file, which `caxton cluster init` creates: copy it to the other nodes. `none` ignores it.
+  # is `secrets.key` beside this file, which `caxton cluster init` creates: copy it to the other nodes.
+  # `none` ignores it.
   #key_file:
 
   # A second key, which only opens secrets: for the time in which the cluster changes its key.
@@ -732,8 +733,8 @@ audit:
   # Days after which the text of an event is erased, 1 to 3650. `auto`: 90 for events of agents, 365 for others.
   #retention_days: auto
 
-  # The log's share of the disk, at least 64KiB. `auto`: half of the disk. The check `audit-log` warns a month before it is
-  # used, or at three quarters; then the node refuses messages. No event is erased before its time.
+  # The log's share of the disk, 64KiB to 1024TiB. `auto`: half of the disk. The check `audit-log` warns a month before
+  # it is used, or at three quarters; then the node refuses messages. No event is erased before its time.
   #bytes_max: auto
 
   # Export of the audit log, from its first entry and without gaps; an entry may be sent twice.

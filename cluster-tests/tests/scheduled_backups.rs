@@ -92,7 +92,8 @@ fn next_leader_continues_the_backups_in_a_folder_and_keeps_the_newest() -> Resul
     )?;
     succeed(
         &home,
-        "caxton audit list --type resource.deleted -o json | grep backup:caxton-",
+        // The list lacks the former leader.
+        "{ caxton audit list --type resource.deleted -o json; test $? = 6; } | grep backup:caxton-",
     )?;
 
     let refused = run(&home, &restore("backups"))?;

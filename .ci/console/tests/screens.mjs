@@ -349,7 +349,9 @@ export default async function (test, { cluster, browser, keys, order }) {
     await shows(page, "#traces tr", ada);
     assert.doesNotMatch(await page.locator("#traces").innerText(), /\bbob\b/);
     await cluster.api("DELETE", `${path}/entity?entity=bob`);
-    await shows(await open(bob), ".log div", `from ${bob}`);
+    const deleted = await open(bob);
+    await shows(deleted, "main", "unknown entity");
+    assert.ok(!(await deleted.locator("main").innerText()).includes(`from ${bob}`));
     const longest = ["t".repeat(64), "a".repeat(64), "%".repeat(256)].join("/");
     await shows(await open(longest), "h1", longest);
     await cluster.api("POST", "/dead-letters/purge", {});

@@ -65,8 +65,11 @@ trait Cluster {
 
     /// The audit events of one type, as lines.
     fn events(&self, kind: &str) -> Result<Vec<String>> {
-        let all = self.run("audit list --tail 1000 -o ndjson")?.text();
+        let all = self.try_run(&["audit", "list", "--tail", "1000", "-o", "ndjson"])?;
+        // The list is incomplete while a test has a node down.
+        let all = if all.code == 6 { all } else { all.expect(0)? };
         Ok(all
+            .text()
             .lines()
             .filter(|line| line.contains(&format!("\"{kind}\"")))
             .map(str::to_owned)

@@ -273,7 +273,7 @@ async fn failed_run_is_a_dead_letter_whose_replay_repeats_only_its_last_failure(
     assert_eq!(changes.matches("limits.journal_bytes").count(), 1);
     assert!(!changes.contains("limits.memory_bytes"), "{changes}");
     contains(&result(&site.operator, &request, "two").await?, "no answer")?;
-    assert!(site.operator.dead_letters().await?.is_empty());
+    assert_eq!(site.fault().await?, "failed");
     Ok(())
 }
 
