@@ -158,7 +158,11 @@ impl Group<'_> {
     ) -> Applied<()> {
         let before = self.entity_record(entity)?;
         let mut record = before.unwrap_or_else(|| self.new_record());
-        if writes.keys().any(|key| key.starts_with(RESERVED)) {
+        // Journals and audit events are deleted while their entity is idle. Nothing would then store its time again.
+        let may_change_time = |(key, value): (&String, &Option<Vec<u8>>)| {
+            key.starts_with(RESERVED) && (value.is_some() || !matches!(event, EntityEvent::Wrote))
+        };
+        if writes.iter().any(may_change_time) {
             record.wake_ms = Some(EntityRecord::WAKE_UNKNOWN);
         }
         match event {

@@ -67,6 +67,20 @@ fn has_rows_of_entities(store: &Store) -> bool {
         .any(|text| rows.windows(text.len()).any(|bytes| bytes == *text))
 }
 
+#[tokio::test]
+async fn idle_entity_stays_due_when_a_key_of_the_runtime_is_deleted() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = with_agent(&folder).await;
+    let change = |event, value| of_entity("ann", event, writes(0, &[("\u{1}event", value)]));
+    store.settle(change(REACTED, Some(b"x"))).await.unwrap();
+    create(&store, "ann", EntityEvent::Evicted(Some(10))).await;
+    store
+        .settle(change(EntityEvent::Wrote, None))
+        .await
+        .unwrap();
+    assert_eq!(find(&store, EntityQuery::DueBefore(20)), ["ann"]);
+}
+
 #[test]
 fn key_of_an_entity_is_stable() {
     assert_eq!(
