@@ -409,7 +409,7 @@ impl Gateway {
         let Some(step) = self.without_restricted(envelope, step) else {
             return;
         };
-        // The sender comes first, so that nobody fills the share of another tenant by sending to it.
+        // The sender comes first, so that a tenant cannot fill the share of another by sending to it.
         let agent = (envelope.sender.as_agent()).or_else(|| envelope.receiver.as_agent());
         let hop = Hop {
             tenant: agent.map(|agent| agent.tenant.clone()),

@@ -32,7 +32,7 @@ use crate::{
 const UNAUDITED: &str = "unaudited/";
 /// Events on their way into the log: a quarter of its queue, which requests need too. Further ones wait in their ledgers.
 const IN_FLIGHT_MAX: usize = 1_024;
-/// An event of this process is left to whoever has committed it for this long.
+/// An event of this process is left to the task that has committed it for this long.
 const REPORT_MS_MAX: u64 = 10_000;
 
 /// An audit event, as its key has it.

@@ -143,7 +143,7 @@ async fn durable_message_of_a_client_that_fails_is_a_dead_letter() {
     assert_eq!(stage.letters(), ["failed"]);
 }
 
-/// So many of the messages that these agents send fill a queue.
+/// The number of these agents' messages that fills a queue.
 const FULL: usize = 64;
 
 /// Agents that pass large messages on. Each has its own node, or all share a ledger.

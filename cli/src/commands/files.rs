@@ -80,7 +80,7 @@ impl<'a> NewFile<'a> {
         Ok(Self { path, file })
     }
 
-    /// Writes the contents and flushes them to disk. After a failure the file is removed, so that nobody takes it for complete.
+    /// Writes the contents and flushes them to disk. After a failure the file is removed, so that it cannot be mistaken for complete.
     pub(super) fn write(mut self, contents: &[u8]) -> Result<(), CliError> {
         let written = self.file.write_all(contents);
         let Err(error) = written.and_then(|()| self.file.sync_all()) else {

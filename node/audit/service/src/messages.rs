@@ -25,7 +25,7 @@ use super::summaries::Summaries;
 
 /// The longest line of an event that may wait.
 pub(super) const EVENT_BYTES_MAX: usize = 1_664;
-/// Events that wait although nobody waits for them: three for each session of a full gateway, about 50 MiB. Their sources are
+/// Queued events that no request waits for: three for each session of a full gateway, about 50 MiB. Their sources are
 /// bounded by what exists, and new requests wait behind them, so only a log that stays unwritable reaches this.
 const UNAWAITED_MAX: usize = 65_536;
 /// What a summary adds to a line: a count and a hash.

@@ -65,7 +65,7 @@ impl Deletions {
         self.added.notified().await;
     }
 
-    /// Waits until somebody calls [`Self::until_done`].
+    /// Waits for a call of [`Self::until_done`].
     pub async fn until_awaited(&self) {
         self.awaited.notified().await;
     }

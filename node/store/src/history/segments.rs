@@ -168,7 +168,7 @@ impl Segments {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 read => read?,
             };
-            // Nobody knows what is behind a damaged record.
+            // The records after a damaged one are unknown.
             if !change(&mut rows) && is_intact {
                 continue;
             }
