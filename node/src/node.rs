@@ -457,6 +457,7 @@ impl Node {
             drain,
             about,
             freed: Arc::default(),
+            erasure_rounds: caxton_http::app::ErasureRounds::default(),
             reloads: reload,
             stop,
             tasks,

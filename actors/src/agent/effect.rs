@@ -190,13 +190,15 @@ impl AgentState {
             }
             Err(error) => return Err(self.not_durable(&reacted.job, error)),
         };
+        // Read before the deletion of an entity, so that its erasure covers the messages of this reaction.
+        let now = self.arguments.gateway.now();
         let finished = match after {
             Some(AfterCommit::ListSubscriptions) => self.list_subscriptions().await,
             Some(AfterCommit::DeleteEntity) => self.finish_deletion().await,
             None => Ok(()),
         };
         let AgentArguments { gateway, port, .. } = &self.arguments;
-        reacted.release(gateway, port, acceptances, gateway.now());
+        reacted.release(gateway, port, acceptances, now);
         Ok(finished?)
     }
 

@@ -245,7 +245,6 @@ pub(crate) async fn remove(
         let _remains = Placed::Fixed.write(&ledger, &record.address).await;
     }
     node.logs.forget(record.id);
-    contents::erase(node, record.address.clone(), record.id);
     node.freed.notify_one();
     Ok(record)
 }

@@ -25,7 +25,7 @@ use caxton_store::{
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-pub use crate::shareable::Shareable;
+pub use crate::{access::erasure::contents::ErasureRounds, shareable::Shareable};
 
 /// Facts about a node that do not change while it runs.
 #[derive(Clone, Debug)]
@@ -99,6 +99,7 @@ pub struct AppParts {
     pub about: About,
     /// Notified when programs may have become unused.
     pub freed: Arc<Notify>,
+    pub erasure_rounds: ErasureRounds,
     /// Requests for the task that also handles SIGHUP.
     pub reloads: mpsc::Sender<ReloadRequest>,
     pub stop: CancellationToken,

@@ -242,11 +242,8 @@ pub(crate) async fn get_entity(call: &Call) -> Answer<Json<Entity>> {
 
 /// Deletes entities with their traces and logs. Returns how many existed.
 async fn delete(node: &Permitted, port: &Arc<AgentPort>, ids: Vec<EntityId>) -> Answer<u64> {
-    let deleted = node.tree.gateway.delete_entities(port, ids.clone()).await;
+    let deleted = node.tree.gateway.delete_entities(port, ids).await;
     // Also after an error, because some may be deleted.
-    for id in ids {
-        contents::erase(node, port.address.with_entity(id), port.agent_id());
-    }
     contents::until_erased(node).await;
     Ok(deleted?)
 }

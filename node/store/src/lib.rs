@@ -26,7 +26,7 @@
 //!   the export from changing the database.
 //! - [`copies`]: the ledgers of partitions; `parts`: reads a ledger for another one; `moving`: agents that enter or leave one;
 //!   `departure`: reads them; `agent_parts`: writes them.
-//! - [`history`]: hops of messages and log lines of agents, in memory and on the disk.
+//! - [`history`]: hops of messages and log lines of agents, in memory and on the disk; `erasures`: the deletions that must still erase them.
 //!
 //! The one idea to know first: an operation is a closure that is applied to open tables. All operations since the
 //! last commit form a group. Its rows are written to the log as one entry with one flush, and then the
@@ -50,6 +50,7 @@ mod dead_letters;
 mod departure;
 mod early;
 mod entities;
+mod erasures;
 mod expiry;
 mod export;
 mod file;
@@ -112,6 +113,7 @@ pub use dead_letters::{
 };
 pub use departure::Departure;
 pub use entities::{EntityPart, SavedEntity};
+pub use erasures::DueErasures;
 pub use export::{ExportError, Row, export};
 pub use file::{DATABASE_FILE, OpenStoreError};
 pub use handle::StoredLedger;

@@ -264,6 +264,8 @@ impl StoredLedger {
     ) -> BoxFuture<'static, Result<u64, LedgerError>> {
         let (agent, ledger) = (agent_key(agent), self.clone());
         let removed = self.submit(SMALL_BYTES, WAITING_MAX, move |group| {
+            let erasure = group.erasure_row(&agent, None)?;
+            group.put_erasure(erasure)?;
             group.put_agent_row(&agent, None)?;
             group.removed_now.push(agent);
             let is_done = group.delete_part(&agent, remains)?;

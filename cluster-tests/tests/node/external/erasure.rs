@@ -71,6 +71,59 @@ fn deletion_erases_traces_and_logs_also_on_a_node_that_was_down() -> Result<()> 
 }
 
 #[test]
+fn entity_that_deletes_itself_or_expires_leaves_no_contents() -> Result<()> {
+    let home = Home::new(binary())?;
+    let _node = home.start_node(&[])?;
+    succeed(
+        &home,
+        "caxton agent deploy demo:script --name chat --entities",
+    )?;
+    let trace = send(&home, "default/chat/ada", "of-ada")?;
+    send(&home, "default/chat/bob", "of-bob")?;
+    until_files(&home, "of-ada", true)?;
+    let reply = succeed(
+        &home,
+        "caxton message send --to default/chat/ada --content 'delete-entity\nsay last-of-ada' --wait",
+    )?;
+    assert!(reply.contains("last-of-ada"), "{reply}");
+    until_files(&home, "of-ada", false)?;
+    let shown = succeed(&home, &format!("caxton trace show {trace} --content"))?;
+    assert!(!shown.contains("of-ada"), "{shown}");
+    until_files(&home, "of-bob", true)?;
+
+    succeed(
+        &home,
+        "caxton agent deploy demo:script --name brief --entities --expire-after 2s",
+    )?;
+    send(&home, "default/brief/eve", "of-eve")?;
+    until_files(&home, "of-eve", true)?;
+    until_files(&home, "of-eve", false)?;
+    until_files(&home, "of-bob", true)
+}
+
+#[test]
+fn erasure_that_a_kill_has_interrupted_is_finished_after_the_restart() -> Result<()> {
+    let home = Home::new(binary())?;
+    let node = home.start_node(&[])?;
+    succeed(
+        &home,
+        "caxton agent deploy demo:script --name chat --entities",
+    )?;
+    send(&home, "default/chat/bob", "of-bob")?;
+    send(&home, "default/chat/ada", "of-ada")?;
+    until_files(&home, "of-ada", true)?;
+    // The reply does not wait for the erasure, which begins 100 to 600 ms later.
+    succeed(
+        &home,
+        "caxton message send --to default/chat/ada --content delete-entity --wait",
+    )?;
+    node.kill()?;
+    let _node = home.start_node(&[])?;
+    until_files(&home, "of-ada", false)?;
+    until_files(&home, "of-bob", true)
+}
+
+#[test]
 fn traffic_of_one_tenant_evicts_only_its_own_traces() -> Result<()> {
     let mut home = Home::new(binary())?;
     home.set("CAXTON_TRACE_HOPS_MAX", "512");

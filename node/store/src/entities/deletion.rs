@@ -71,9 +71,14 @@ impl Group<'_> {
                 is_unused.then_some(0)
             }
         };
+        let Some(last) = last else {
+            return Ok(None);
+        };
+        let erasure = self.erasure_row(&agent_key(entity.agent), Some(entity))?;
         let (remains, mut room) = (Remains::DeadLettered { at_ms: self.now_ms }, PART_BYTES);
-        last.map(|last| self.delete_entity_rows(entity, record, last, remains, &mut room))
-            .transpose()
+        let is_done = self.delete_entity_rows(entity, record, last, remains, &mut room)?;
+        self.put_erasure(erasure.filter(|_| is_done))?;
+        Ok(Some(is_done))
     }
 
     fn delete_entity_rows(

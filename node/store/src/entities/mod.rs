@@ -72,7 +72,7 @@ fn index_name(entity: &EntityRef, record: &EntityRecord) -> String {
 }
 
 /// All names that start with `prefix`, which ends with a slash.
-fn under(prefix: &str) -> Keys<String> {
+pub(crate) fn under(prefix: &str) -> Keys<String> {
     // `0` is the character after `/`.
     let end = format!("{}0", prefix.trim_end_matches('/'));
     (Bound::Included(prefix.to_owned()), Bound::Excluded(end))

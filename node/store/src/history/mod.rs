@@ -3,7 +3,7 @@
 //! - `traces`: the last hops in memory; `logs`: the last lines of each agent; `select`: lines of several agents that
 //!   match a filter.
 //! - `shares`: the share of each tenant in that memory.
-//! - `erasure`: what a deletion erases; `deletions`: the erasures that wait.
+//! - `erasure`: what a deletion erases.
 //! - `queue`: bounded queue of log lines, with the number of records that were not written.
 //! - `record`: a record as bytes, with a checksum; `rows`: the content of a record.
 //! - `segments`: files of bounded size, with a share for each tenant.
@@ -16,7 +16,6 @@
 //! `kill -9` can lose the last tenth of a second; a power failure what the system had not written yet, about thirty
 //! seconds.
 
-mod deletions;
 mod erasure;
 #[cfg(any(test, fuzzing))]
 #[path = "../../fuzz/history.rs"]
@@ -31,7 +30,6 @@ mod shares;
 pub mod traces;
 mod writer;
 
-pub use deletions::Deletions;
 pub use erasure::{Erased, Erasure};
 pub use queue::Queue;
 pub use writer::{Bounds, History, OpenHistoryError};

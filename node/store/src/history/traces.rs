@@ -16,7 +16,7 @@ use caxton_actors::{
 use caxton_capabilities::{MessageId, TraceId};
 
 use super::{
-    Deletions, Erased,
+    Erased,
     shares::{ShareOf, Shares},
 };
 
@@ -93,7 +93,6 @@ pub struct TraceRing {
     shards: Vec<Part>,
     per_shard_max: usize,
     content_bytes_max: usize,
-    deletions: Deletions,
 }
 
 impl TraceRing {
@@ -103,7 +102,6 @@ impl TraceRing {
             shards: (0..SHARDS).map(|_| Part::default()).collect(),
             per_shard_max: hops_max.div_ceil(SHARDS),
             content_bytes_max: 0,
-            deletions: Deletions::default(),
         }
     }
 
@@ -229,11 +227,6 @@ impl TraceRing {
             skipped += more;
         }
         (copied, skipped)
-    }
-
-    /// The deletions whose contents are not erased yet.
-    pub const fn deletions(&self) -> &Deletions {
-        &self.deletions
     }
 
     /// Erases hops and their contents in memory. Recording waits meanwhile, in one part at a time.

@@ -283,6 +283,34 @@ async fn usage_of_an_entity_is_exact_with_and_without_its_row() {
 }
 
 #[tokio::test]
+async fn erasure_is_committed_with_its_deletion_and_stays_until_it_is_finished() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = with_agent(&folder).await;
+    create(&store, "ann", REACTED).await;
+    for (deletion, count) in [(Deletion::UnusedSince(0), 0), (Deletion::Through(0), 1)] {
+        store.delete_entity(entity("ann"), deletion).await.unwrap();
+        assert_eq!(store.due_erasures(9).unwrap().erasures.len(), count);
+    }
+    store.remove_agent(agent(0), 1).await.unwrap();
+    drop(store);
+    assert!(caxton_store::check(folder.path()).unwrap().is_sound());
+
+    let store = open(folder.path());
+    let mut found = Vec::new();
+    for _ in 0..2 {
+        let due = store.due_erasures(1).unwrap();
+        found.extend(due.erasures.clone());
+        store.finish_erasures(due).await.unwrap();
+    }
+    assert!(store.due_erasures(1).unwrap().is_empty());
+    for address in ["acme/chat/ann", "acme/chat"] {
+        let address = caxton_capabilities::Address::parse_actor(address).unwrap();
+        let erasure = caxton_store::history::Erasure::new(address, agent(0), NOON_MS * 1_000);
+        assert!(found.contains(&erasure), "{found:?}");
+    }
+}
+
+#[tokio::test]
 async fn restore_changes_nothing_if_a_message_has_created_the_entity() {
     let folder = tempfile::tempdir().unwrap();
     let (store, ann) = (with_agent(&folder).await, entity("ann"));

@@ -49,6 +49,17 @@ impl Announcement {
         self.applied = others.iter().filter_map(last).collect();
     }
 
+    /// Whether the nodes with these rows have applied all erasures of this one, which is the row of `node`.
+    pub(super) fn is_applied_by<'a>(
+        &self,
+        node: &str,
+        mut rows: impl Iterator<Item = Option<&'a Self>>,
+    ) -> bool {
+        (self.erasures.last()).is_none_or(|last| {
+            rows.all(|row| row.is_some_and(|row| row.applied_of(node) >= last.number))
+        })
+    }
+
     /// Numbers follow the clock, because a member may not have seen that the list was empty in between.
     pub(super) fn add(&mut self, new: &[Erasure], now_us: u64) {
         let last = self.erasures.last().map_or(0, |one| one.number);
@@ -94,8 +105,12 @@ mod tests {
         let members = ["one", "up", "down"].map(str::to_owned);
         let (mut own, mut others) = (Announcement::default(), BTreeMap::new());
         own.add(&[erasure(1), erasure(2)], 100);
+        let is_applied = |own: &Announcement, others: &BTreeMap<String, Announcement>| {
+            own.is_applied_by("one", members[1..].iter().map(|member| others.get(member)))
+        };
         for member in ["up", "down"] {
             own.shorten("one", &members, &others);
+            assert!(!is_applied(&own, &others), "{member}");
             let seen = [(
                 "one".to_owned(),
                 Announcement::decode(&own.encode()).unwrap(),
@@ -107,6 +122,7 @@ mod tests {
             assert_eq!(other.due(&seen).count(), 0);
             others.insert(member.to_owned(), other);
         }
+        assert!(is_applied(&own, &others));
         own.shorten("one", &members, &others);
         assert_eq!(own, Announcement::default());
     }
