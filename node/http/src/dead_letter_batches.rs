@@ -21,7 +21,7 @@ use futures_util::future::{ready, try_join_all};
 use super::{
     call::Call,
     convert,
-    dead_letters::{REPLAYING, access, denied_receivers, filter},
+    dead_letters::{REPLAYING, access, denied_receivers, filter, replayable_since_ms},
     extract::shown,
     page::{bad_cursor, number},
     permit::Permitted,
@@ -66,7 +66,8 @@ pub(crate) async fn purge_dead_letters(call: &Call) -> Answer<Plan<'_>> {
 }
 
 pub(crate) async fn replay_dead_letters(call: &Call) -> Answer<Plan<'_>> {
-    let part = Part::find(call, REPLAYING).await?;
+    let mut part = Part::find(call, REPLAYING).await?;
+    part.keep_replayable(call).await;
     Ok(Plan::with_preview(ready(Ok(part.batch(0))), async move {
         let home = part.node.home(&part.ledger)?;
         let agents = part.receivers(&home);
@@ -202,6 +203,21 @@ impl<'a> Part<'a> {
             scan,
             next,
         })
+    }
+
+    /// Leaves out the dead letters of deleted agents that the caller may not replay to their successors.
+    async fn keep_replayable(&mut self, call: &Call) {
+        let mut since_ms = BTreeMap::new();
+        for agent in (self.scan.found.iter()).filter_map(|letter| letter.receiver.as_ref()) {
+            if !since_ms.contains_key(agent) {
+                let ms = replayable_since_ms(call, self.node, agent).await;
+                since_ms.insert(agent.clone(), ms);
+            }
+        }
+        self.scan.found.retain(|letter| {
+            let since_ms = (letter.receiver.as_ref()).and_then(|agent| since_ms.get(agent));
+            since_ms.is_none_or(|ms| letter.at_ms >= *ms)
+        });
     }
 
     /// The existing agents among the receivers, with the ids under which their messages are stored.

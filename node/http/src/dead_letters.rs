@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use axum::{Json, http::StatusCode};
 use caxton_api::{
+    codes,
     queries::DeadLettersQuery,
     types::{DeadLetter, MessageStatus, Page},
 };
@@ -14,6 +15,7 @@ use caxton_capabilities::{Address, MessageId, PolicyAction, ResourceId};
 use caxton_store::{DeadLetterCursor, DeadLetterFilter, StoredLedger};
 
 use super::{
+    access::names::created_ms,
     agents::agent_record,
     call::Call,
     convert,
@@ -99,6 +101,25 @@ pub(super) fn denied_receivers<'a>(
         !context.may(caller, &RequestedAction { action, resource })
     };
     each.into_iter().filter(is_denied).cloned().collect()
+}
+
+/// Whether the caller may operate an agent for another reason than owning it.
+fn may_operate(context: &HandlerContext, caller: &Caller, agent: &Address) -> bool {
+    let mut resource = context.resource(ResourceId::Agent(agent.clone()));
+    resource.owner = None;
+    let action = PolicyAction::Operate;
+    may_operate_node(context, caller) || context.may(caller, &RequestedAction { action, resource })
+}
+
+/// The time of the oldest dead letter that the caller may replay to an agent.
+///
+/// SECURITY: an older one than the agent was sent to an earlier holder of its name. Whoever deploys a program under that name could
+/// read it by a replay, so the action `replay` is not enough.
+pub(super) async fn replayable_since_ms(call: &Call, node: &Permitted, agent: &Address) -> u64 {
+    if may_operate(&call.context, &call.caller, agent) {
+        return 0;
+    }
+    created_ms(node, agent).await.unwrap_or(u64::MAX)
 }
 
 /// Access to one dead letter, for callers who may operate the node or do one of `actions` to the receiver. Others
@@ -234,6 +255,15 @@ pub(crate) async fn replay_dead_letter(call: &Call) -> Answer<Plan<'_>> {
         Some(agent) => agent,
         None => agent_record(node, address).await?.id,
     };
+    if letter.at_ms < replayable_since_ms(call, node, address).await {
+        return Err(Failure::new(
+            codes::FORBIDDEN,
+            format!(
+                "message {id} was sent to an earlier agent named `{address}`: its replay needs the action `operate`"
+            ),
+        )
+        .remedy("ask an operator to replay or purge it"));
+    }
     let calls = if letter.kind == DeadLetter::DIVERGED {
         format!("; {}", DeadLetter::DIVERGED_REPLAY)
     } else {

@@ -104,6 +104,8 @@ pub struct FoundLetter {
     pub message: MessageId,
     /// The receiver, if it is an agent.
     pub receiver: Option<Address>,
+    /// When it has failed, in milliseconds since the Unix epoch.
+    pub at_ms: u64,
 }
 
 /// The message of a dead letter that was queued again.

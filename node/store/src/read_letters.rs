@@ -120,6 +120,7 @@ impl Reader<'_> {
                     scan.found.push(FoundLetter {
                         message: id,
                         receiver: letter.envelope.receiver.as_agent().cloned(),
+                        at_ms: letter.at_ms,
                     });
                 }
                 if scan.found.len() >= limit || rows >= SCAN_ROWS_MAX || bytes >= SCAN_BYTES_MAX {

@@ -1,7 +1,8 @@
 //! A new holder of a name inherits nothing from the deleted one.
 
-use anyhow::Result;
-use caxton_cluster_tests::Home;
+use anyhow::{Context as _, Result};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use caxton_cluster_tests::{Home, polls};
 use caxton_testing::needs;
 
 use super::{
@@ -71,6 +72,98 @@ async fn later_agent_gets_neither_the_webhook_nor_the_right_to_declassify() -> R
 
     site.sh("caxton hook delete shop --yes")?;
     site.refuses("caxton operator set hook-shop", "are those of webhooks")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn later_secret_is_used_only_by_what_is_added_with_it() -> Result<()> {
+    needs!(Curl);
+    let site = with_hook("--wait 20s").await?;
+    let set = "echo server-key-1 | caxton secret set server --stdin --host URL";
+    let add = "caxton model add default --provider openai --url URL --secret server
+               caxton tool add math --url URL/mcp --secret server";
+    site.sh(&format!("{set}; {add}"))?;
+    site.deploy("two", "--right 'model default' --right 'tool math/*'")?;
+    site.sh(&format!(
+        "caxton secret delete server --yes; {set}
+         caxton secret delete key --yes; echo whsec_{} | caxton secret set key --stdin",
+        STANDARD.encode(KEY)
+    ))?;
+
+    let (model, tool) = ("model default hello", r#"tool math/add {"a": 2, "b": 3}"#);
+    let received = site.server.received().len();
+    site.expect("two", model, "of model `default` was deleted")
+        .await?;
+    site.expect("two", tool, "of tool `math` was deleted")
+        .await?;
+    contains(
+        &site.sh("caxton tool show math --jq .problem")?,
+        "was deleted",
+    )?;
+    let sent = site.server.received();
+    assert!(
+        sent[received..]
+            .iter()
+            .all(|one| !one.body.contains("hello") && !one.body.contains("tools/"))
+    );
+    assert!(deliver(&site, "shop", KEY, "a", "add n")?.ends_with(" 503"));
+    assert_eq!(
+        site.sh("caxton secret show server --jq '.used_by | length'")?,
+        "0"
+    );
+    contains(
+        &site.sh("caxton doctor || true")?,
+        "name a deleted secret: 3",
+    )?;
+
+    site.sh(&format!(
+        "{add}; caxton hook add shop --to one --secret key"
+    ))?;
+    site.expect("two", model, "answer is hello").await?;
+    site.expect("two", tool, r#""text":"5""#).await?;
+    assert_eq!(deliver(&site, "shop", KEY, "a", "add n")?, "1 200");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_an_operator_replays_a_dead_letter_to_a_later_agent() -> Result<()> {
+    let site = Site::start().await?;
+    site.sh("caxton operator set dana --role agent-designer; caxton apikey create dana --operator dana --out dana.key")?;
+    let letters = "caxton message dead-letters";
+    let fail = |text: &str| {
+        site.sh(&format!(
+            "caxton message send --to one --content 'fail {text}' --wait || true"
+        ))?;
+        let listed = format!("{letters} list --agent one -o name");
+        let expected = if text == "old" { 1 } else { 2 };
+        let all = polls().find_map(|()| {
+            site.sh(&listed)
+                .ok()
+                .filter(|all| all.lines().count() == expected)
+        });
+        Ok::<_, anyhow::Error>(
+            all.context("no dead letter")?
+                .lines()
+                .next()
+                .unwrap_or_default()
+                .to_owned(),
+        )
+    };
+    site.deploy("one", "")?;
+    let old = fail("old")?;
+    site.sh("caxton agent delete one --yes")?;
+    site.deploy("one", "")?;
+    let new = fail("new")?;
+
+    let as_dana = format!("CAXTON_API_KEY=$(cat dana.key) {letters} replay");
+    site.refuses(&format!("{as_dana} {old}"), "was sent to an earlier agent")?;
+    let matched = "caxton api POST /api/v1/dead-letters/replay?dry_run=true --data '{\"tenant\":\"default\"}' --jq .matched";
+    assert_eq!(
+        site.sh(&format!("CAXTON_API_KEY=$(cat dana.key) {matched}"))?,
+        "1"
+    );
+    assert_eq!(site.sh(matched)?, "2");
+    site.sh(&format!("{as_dana} {new}; {letters} replay {old}"))
+        .map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,6 +8,7 @@
 //! | a policy | nothing can be created under the name | the policy's text changes |
 //! | a secret | the grant is valid only for the agent with that id | the secret is granted to the name again |
 //! | a webhook | it delivers only to the agent with that id | the webhook is set again |
+//! | a model, server of tools, database or webhook whose secret was deleted | it does not use a later secret of that name | it is set again |
 //!
 //! An agent keeps its id in a backup, so a restored one has its grants and webhooks again.
 //!
@@ -38,6 +39,25 @@ fn hook_row(name: &Address) -> String {
     format!("hooks/{name}")
 }
 
+/// The row of a model, server of tools, database or webhook.
+fn user_row(kind: ExternalKind, name: &Address) -> String {
+    match kind {
+        ExternalKind::Model => format!("models/{name}"),
+        ExternalKind::Tool => format!("tools/{name}"),
+        ExternalKind::Database => format!("databases/{name}"),
+        _ => hook_row(name),
+    }
+}
+
+/// The rows of such a table that a change has replaced or removed.
+fn replaced<V: Clone + PartialEq>(
+    kind: ExternalKind,
+    table: &Table<Address, V>,
+) -> impl Iterator<Item = String> {
+    let edits = table.edits().filter(|(_, before, _)| before.is_some());
+    edits.map(move |(name, _, _)| user_row(kind, name))
+}
+
 /// The keys that a change has added, each with `true`, and those that it has removed.
 fn added_or_removed<K: Ord + Clone, V: Clone + PartialEq>(
     table: &Table<K, V>,
@@ -52,7 +72,12 @@ impl Access {
     /// Completes a change: notes the names that it deletes, and checks those that it creates.
     pub(crate) fn settle_names(&mut self) -> Result<(), ChangeError> {
         self.forget_replaced_rows();
-        let notes = self.check_names()?;
+        let mut notes = self.check_names()?;
+        for (secret, _) in added_or_removed(&self.secrets).filter(|(_, is_added)| !is_added) {
+            let name = Named::External(ExternalKind::Secret, secret).to_string();
+            let users = self.naming(secret);
+            notes.extend(users.map(|(kind, user)| (user_row(kind, user), name.clone())));
+        }
         for (row, name) in notes {
             self.note_former(row, name, None);
         }
@@ -64,10 +89,12 @@ impl Access {
             let is_same = after.map(|row| &row.text) == Some(&before?.text);
             (!is_same).then(|| policy_row(name))
         });
-        let hooks = self.hooks.edits().filter(|(_, before, _)| before.is_some());
         let secrets = self.secrets.edits().filter(|(_, _, after)| after.is_none());
         let rows: Vec<String> = policies
-            .chain(hooks.map(|(name, _, _)| hook_row(name)))
+            .chain(replaced(ExternalKind::Model, &self.models))
+            .chain(replaced(ExternalKind::Tool, &self.tools))
+            .chain(replaced(ExternalKind::Database, &self.databases))
+            .chain(replaced(ExternalKind::Hook, &self.hooks))
             .chain(secrets.map(|(name, _, _)| secret_row(name)))
             .collect();
         for row in rows {
@@ -186,6 +213,20 @@ impl Access {
         self.means(&hook_row(hook), agent, Some(id))
     }
 
+    /// The secret that a model, server of tools, database or webhook was set with; `None` if that one was deleted.
+    pub fn secret_of(
+        &self,
+        kind: ExternalKind,
+        user: &Address,
+        secret: &Name,
+    ) -> Option<&SecretRow> {
+        let secret = Address::new(user.tenant.clone(), secret.clone());
+        let is_former = self.former.get(&user_row(kind, user)).is_some_and(|all| {
+            all.contains_key(&Named::External(ExternalKind::Secret, &secret).to_string())
+        });
+        self.secrets.get(&secret).filter(|_| !is_former)
+    }
+
     /// Lets a grant mean whichever agent has this name now, or gets it next.
     pub(super) fn forget_former_grantee(&mut self, secret: &Address, agent: Name) {
         let (row, agent) = (
@@ -212,6 +253,15 @@ impl Access {
                 }
                 Some(("hooks", name)) => {
                     (name.parse()).is_ok_and(|name: Address| self.hooks.contains_key(&name))
+                }
+                Some(("models", name)) => {
+                    (name.parse()).is_ok_and(|name: Address| self.models.contains_key(&name))
+                }
+                Some(("tools", name)) => {
+                    (name.parse()).is_ok_and(|name: Address| self.tools.contains_key(&name))
+                }
+                Some(("databases", name)) => {
+                    (name.parse()).is_ok_and(|name: Address| self.databases.contains_key(&name))
                 }
                 _ => false,
             };

@@ -2,7 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use caxton_capabilities::{Address, Classification, Name, WebOrigin};
+use caxton_capabilities::{
+    Address, Classification,
+    ExternalKind::{self, Database, Hook, Model, Tool},
+    Name, WebOrigin,
+};
 use caxton_databases::Location;
 use caxton_keys::secrets::Sealed;
 use serde::{Deserialize, Serialize};
@@ -213,32 +217,43 @@ impl Access {
             .ok_or_else(|| unknown("grant", format!("{name} to {agent}")))
     }
 
-    /// The number of models, tools, databases and webhooks whose secret does not exist.
+    /// The number of models, tools, databases and webhooks whose secret was deleted.
     pub fn users_without_secret(&self) -> usize {
-        let models = (self.models.iter()).map(|(name, row)| (name, row.secret.as_ref()));
-        let tools = (self.tools.iter()).map(|(name, row)| (name, row.secret.as_ref()));
-        let databases = (self.databases.iter()).map(|(name, row)| (name, row.secret.as_ref()));
-        let hooks = (self.hooks.iter()).map(|(name, row)| (name, Some(&row.secret)));
+        let models = (self.models.iter()).map(|(name, row)| (Model, name, row.secret.as_ref()));
+        let tools = (self.tools.iter()).map(|(name, row)| (Tool, name, row.secret.as_ref()));
+        let databases =
+            (self.databases.iter()).map(|(name, row)| (Database, name, row.secret.as_ref()));
+        let hooks = (self.hooks.iter()).map(|(name, row)| (Hook, name, Some(&row.secret)));
         let all = models.chain(tools).chain(databases).chain(hooks);
-        all.filter_map(|(user, secret)| Some(Address::new(user.tenant.clone(), secret?.clone())))
-            .filter(|secret| !self.secrets.contains_key(secret))
-            .count()
+        all.filter(|(kind, user, secret)| {
+            secret.is_some_and(|secret| self.secret_of(*kind, user, secret).is_none())
+        })
+        .count()
     }
 
     /// The models, tools, databases and webhooks that use a secret, each as `KIND NAME`.
     pub fn users_of(&self, secret: &Address) -> Vec<String> {
-        let models = of_tenant(&self.models, &secret.tenant)
-            .map(|(name, row)| ("model", name, row.secret.as_ref()));
-        let tools = of_tenant(&self.tools, &secret.tenant)
-            .map(|(name, row)| ("tool", name, row.secret.as_ref()));
-        let hooks = of_tenant(&self.hooks, &secret.tenant)
-            .map(|(name, row)| ("hook", name, Some(&row.secret)));
-        let databases = of_tenant(&self.databases, &secret.tenant)
-            .map(|(name, row)| ("database", name, row.secret.as_ref()));
-        let all = models.chain(tools).chain(databases).chain(hooks);
-        let users = all.filter(|(_, _, used)| *used == Some(&secret.agent));
-        users
-            .map(|(kind, name, _)| format!("{kind} {}", name.agent))
+        self.naming(secret)
+            .filter(|(kind, user)| self.secret_of(*kind, user, &secret.agent).is_some())
+            .map(|(kind, user)| format!("{kind} {}", user.agent))
             .collect()
+    }
+
+    /// Those that contain the name of a secret. They may mean a deleted one.
+    pub(super) fn naming<'a>(
+        &'a self,
+        secret: &'a Address,
+    ) -> impl Iterator<Item = (ExternalKind, &'a Address)> {
+        let models = of_tenant(&self.models, &secret.tenant)
+            .map(|(name, row)| (Model, name, row.secret.as_ref()));
+        let tools = of_tenant(&self.tools, &secret.tenant)
+            .map(|(name, row)| (Tool, name, row.secret.as_ref()));
+        let hooks = of_tenant(&self.hooks, &secret.tenant)
+            .map(|(name, row)| (Hook, name, Some(&row.secret)));
+        let databases = of_tenant(&self.databases, &secret.tenant)
+            .map(|(name, row)| (Database, name, row.secret.as_ref()));
+        let all = models.chain(tools).chain(databases).chain(hooks);
+        all.filter(|(_, _, used)| *used == Some(&secret.agent))
+            .map(|(kind, name, _)| (kind, name))
     }
 }

@@ -95,7 +95,7 @@ pub(super) fn check(counts: SecretCounts) -> Check {
         return Check::warn(
             name,
             text,
-            "their lists name their secrets: set these again with `caxton secret set`, or delete their users",
+            "their lists name their secrets: set these again with `caxton secret set` and add their users again, or delete the users",
         );
     }
     if counts.of_previous_key > 0 {

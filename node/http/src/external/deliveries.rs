@@ -13,7 +13,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use caxton_access::{
     api_keys::KeyOwner,
     service_tokens::CredentialBasis,
-    state::{Access, HookRow, Signature, hook_sender},
+    state::{Access, ChangeError, HookRow, Signature, hook_sender},
 };
 use caxton_actors::{envelope::is_content_type, labels};
 use caxton_api::{
@@ -21,7 +21,7 @@ use caxton_api::{
     operations::LimitClass,
     types::{HookAccepted, Message, SendMessage},
 };
-use caxton_capabilities::{Address, Digest, Name, Principal, Reason, hex::hex};
+use caxton_capabilities::{Address, Digest, ExternalKind, Name, Principal, Reason, hex::hex};
 use caxton_egress::webhook::{Scheme, Verified};
 
 use crate::{
@@ -51,9 +51,10 @@ async fn verify(
             "this node cannot use the secret of the webhook",
         )
     };
+    let deleted = || ChangeError::Invalid(format!("secret `{name}` was deleted"));
     let secret = access
-        .secret(&name)
-        .map_err(|error| unavailable().because(&error))?;
+        .secret_of(ExternalKind::Hook, hook, &row.secret)
+        .ok_or_else(|| unavailable().because(&deleted()))?;
     let (current, previous) = context
         .secret_values(&name, secret)
         .await

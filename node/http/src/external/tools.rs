@@ -148,7 +148,13 @@ async fn inspect(
     let mut secret = None;
     if let Some(address) = &address {
         let deleted = || FailureKind::NotFound.because(format!("secret `{address}` was deleted"));
-        secret = Some((address, access.secrets.get(address).ok_or_else(deleted)?));
+        // A row that is being set has just been permitted to use the present secret.
+        let used = if access.tools.get(name) == Some(row) {
+            access.secret_of(KIND, name, &address.agent)
+        } else {
+            access.secrets.get(address)
+        };
+        secret = Some((address, used.ok_or_else(deleted)?));
         call.record(
             EventType::ResourceRead,
             &format!("lists the tools with secret {address}"),

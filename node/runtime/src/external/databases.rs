@@ -163,17 +163,21 @@ impl Call<'_> {
         self.require_approval(action, CallFacts::Database { name, arguments }, || {
             (format!("database {name}"), arguments.into())
         })?;
-        let (user, server) = (format!("database `{database}`"), row.settings.url.server());
+        let (user, server) = (
+            (ExternalKind::Database, &address),
+            row.settings.url.server(),
+        );
         let is_bound = |binding: &Binding| binding.databases.contains(&server);
         let (password, masker) = self
-            .credential(&in_force, row.secret.as_ref(), (&user, &server), is_bound)
+            .credential(&in_force, row.secret.as_ref(), user, &server, is_bound)
             .await?;
         let event = self.event(EventType::AuthorizationAllow, action);
         let event = event.ended(
             Ending::Success,
             &format!("{operation}: {}", request.summary()),
         );
-        self.audit_use(event, false, &user).await?;
+        self.audit_use(event, false, &format!("database `{database}`"))
+            .await?;
         let kept_for = match self.caller.handled.delivery {
             Delivery::AtLeastOnce => Duration::from_secs(row.settings.keep_results_s),
             Delivery::AtMostOnce => self.caller.limits.wait + RETRY_MARGIN,

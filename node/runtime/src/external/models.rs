@@ -52,7 +52,8 @@ impl Call<'_> {
         &self,
         in_force: &InForce,
         secret: Option<&Name>,
-        (user, server): (&str, &str),
+        (kind, name): (ExternalKind, &Address),
+        server: &str,
         is_bound: impl Fn(&Binding) -> bool,
     ) -> Result<(Option<Arc<SecretValue>>, Masker), CallFailure> {
         let mut masker = Masker::default();
@@ -61,9 +62,12 @@ impl Call<'_> {
         };
         let address = Address::new(self.caller.address.tenant.clone(), secret.clone());
         let request = (PolicyAction::Execute, ExternalKind::Secret, secret.as_str());
-        let row = in_force.access.secrets.get(&address);
+        let user = format!("{kind} `{}`", name.agent);
+        let row = in_force.access.secret_of(kind, name, secret);
         let row = row.ok_or_else(|| {
-            FailureKind::NotFound.because(format!("secret `{secret}` of {user} was deleted"))
+            FailureKind::NotFound.because(format!(
+                "secret `{secret}` of {user} was deleted: `caxton {kind} add` gives it another"
+            ))
         })?;
         if !is_bound(&row.binding) {
             return Err(self.deny(
@@ -91,7 +95,7 @@ impl Call<'_> {
         row: &ModelRow,
     ) -> Result<Model, CallFailure> {
         let base = Destination::parse(&row.url)?;
-        let (user, server) = (format!("model `{}`", name.agent), base.origin().to_string());
+        let (user, server) = ((ExternalKind::Model, name), base.origin().to_string());
         let is_bound = |binding: &Binding| {
             binding.allows(
                 base.origin(),
@@ -99,7 +103,7 @@ impl Call<'_> {
             )
         };
         let (key, mut masker) = self
-            .credential(in_force, row.secret.as_ref(), (&user, &server), is_bound)
+            .credential(in_force, row.secret.as_ref(), user, &server, is_bound)
             .await?;
         masker.extend(&self.caller.masker());
         let provider = match row.provider {

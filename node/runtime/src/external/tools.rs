@@ -29,11 +29,11 @@ impl Call<'_> {
             ToolServer::Url(url) => Destination::parse(url)?.origin().to_string(),
             ToolServer::Command(entry) => format!("command {entry}"),
         };
-        let (user, is_bound) = (format!("tool `{}`", name.agent), |binding: &Binding| {
+        let (user, is_bound) = ((ExternalKind::Tool, name), |binding: &Binding| {
             is_bound(binding, row)
         });
         let credential = self
-            .credential(in_force, row.secret.as_ref(), (&user, &server), is_bound)
+            .credential(in_force, row.secret.as_ref(), user, &server, is_bound)
             .await?;
         self.service.session(name, row, credential).await
     }
