@@ -201,7 +201,9 @@ impl Operator {
     /// # Errors
     /// The node does not answer.
     pub async fn actors(&self) -> Result<Vec<Actor>, CliError> {
-        self.client.list(Request::get(paths::ACTORS), 1_000).await
+        let who: caxton_api::types::Whoami = self.client.call(Request::get(paths::WHOAMI)).await?;
+        let path = fill(paths::NODE_ACTORS, &[&who.node]);
+        self.client.list(Request::get(path), 1_000).await
     }
 
     /// Restarts an actor by its full name.

@@ -203,33 +203,6 @@ pub fn not_ours(status: StatusCode, body: &[u8]) -> CliError {
     }
 }
 
-/// Texts of nodes for a path, a method or a field that they do not know. Released nodes use the first two.
-const UNKNOWN_TO_NODE: [&str; 5] = [
-    "there is no such path",
-    "this path does not take that method",
-    "unknown path",
-    "this path does not support the method",
-    "unknown field `",
-];
-
-/// Names the cause if the node does not know a path, a method or a field. The requests of commands are valid, so the node
-/// runs an earlier release.
-#[must_use]
-pub(super) fn of_earlier_release(error: CliError) -> CliError {
-    let is_unknown = matches!(error.status, Some(400 | 404 | 405))
-        && error
-            .why
-            .iter()
-            .any(|why| UNKNOWN_TO_NODE.iter().any(|text| why.contains(text)));
-    if is_unknown {
-        error
-            .about("the node runs an earlier release, which does not support this")
-            .fix("upgrade the node, or use the command line of its release")
-    } else {
-        error
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -311,38 +284,5 @@ mod tests {
             br#"{"error":{"message":"no model"}}"#,
         );
         assert_eq!(error.why, ["no model"]);
-    }
-
-    #[test]
-    fn nodes_of_earlier_releases_are_named_as_the_cause() {
-        let refused = |status: u16, detail: &str| {
-            let mut error = CliError::new(&explain::BAD_ANSWER, Exit::NotFound, "not found");
-            error.status = Some(status);
-            of_earlier_release(error.why(detail))
-        };
-        for (status, detail) in [
-            (404, "there is no such path"),
-            (
-                405,
-                "this path does not take that method; see the Allow header",
-            ),
-            (
-                400,
-                "the body is not what is due: unknown field `environment`, expected one of `program`",
-            ),
-        ] {
-            let error = refused(status, detail);
-            assert!(error.what.contains("earlier release"), "{error:?}");
-            assert_eq!(
-                (error.exit, error.why),
-                (Exit::NotFound, vec![detail.into()])
-            );
-        }
-        for (status, detail) in [
-            (404, "there is no agent `default/echo`"),
-            (422, "unknown field `x`"),
-        ] {
-            assert_eq!(refused(status, detail).what, "not found");
-        }
     }
 }

@@ -302,12 +302,12 @@ impl Client {
     /// # Errors
     /// As [`Self::succeed`], or the response does not have the expected type.
     pub async fn call<T: DeserializeOwned>(&self, request: Request) -> Result<T, CliError> {
-        let bytes = self.bytes(self.supported(request).await?).await?;
+        let bytes = self.bytes(self.succeed_named(request).await?).await?;
         parse(&bytes)
     }
 
-    /// [`Self::succeed`] for requests of this release, which a node of an earlier one may not know.
-    async fn supported(&self, request: Request) -> Result<Response, CliError> {
+    /// [`Self::succeed`] for a request whose path has names from the user.
+    async fn succeed_named(&self, request: Request) -> Result<Response, CliError> {
         // An empty name would select another route.
         if request.path.ends_with('/') || request.path.contains("//") {
             return Err(CliError::new(
@@ -316,8 +316,7 @@ impl Client {
                 "a name or id is empty",
             ));
         }
-        let answer = self.succeed(request).await;
-        answer.map_err(fault::of_earlier_release)
+        self.succeed(request).await
     }
 
     /// Sends a request whose response may be empty.
@@ -325,7 +324,7 @@ impl Client {
     /// # Errors
     /// As [`Self::call`].
     pub async fn call_or_empty(&self, request: Request) -> Result<serde_json::Value, CliError> {
-        let answer = self.supported(request).await?;
+        let answer = self.succeed_named(request).await?;
         if answer.status() == StatusCode::NO_CONTENT {
             return Ok(serde_json::Value::Null);
         }
@@ -345,7 +344,7 @@ impl Client {
         let request = request
             .endless()
             .header_if("accept", Some("text/event-stream".into()));
-        Ok(sse::Events::new(self.supported(request).await?))
+        Ok(sse::Events::new(self.succeed_named(request).await?))
     }
 
     /// Reads the whole body of a response.

@@ -158,10 +158,11 @@ async fn drain(
     } else {
         (Method::POST, "accepts no new agents, and is safe to stop")
     };
-    let (node, path) = match member {
-        Some(member) => (member.clone(), paths::fill(paths::NODE_DRAIN, &[&member])),
-        None => (status(client).await?.node, paths::CLUSTER_DRAIN.to_owned()),
+    let node = match member {
+        Some(member) => member,
+        None => status(client).await?.node,
     };
+    let path = paths::fill(paths::NODE_DRAIN, &[&node]);
     match client.call_or_empty(Request::new(method, path)).await {
         Ok(answer) => outcome(app, &answer, &format!("{node} {state}"))?,
         Err(error) => return Err(suggest_named(client, paths::MEMBERS, &node, error, LIST).await),

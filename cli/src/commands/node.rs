@@ -94,8 +94,18 @@ async fn find(client: &Client, name: Option<&str>) -> Result<Node, CliError> {
     }
 }
 
+/// The request for the actors of the node that the client reaches.
+pub(super) async fn actors_request(client: &Client) -> Result<Request, CliError> {
+    let who: Whoami = client.call(Request::get(paths::WHOAMI)).await?;
+    Ok(Request::get(paths::fill(paths::NODE_ACTORS, &[&who.node])))
+}
+
+async fn list_actors(client: &Client, limit: usize) -> Result<Vec<Actor>, CliError> {
+    client.list(actors_request(client).await?, limit).await
+}
+
 async fn actors(app: &App, client: &Client, limit: usize) -> Result<(), CliError> {
-    let mut actors: Vec<Actor> = client.list(Request::get(paths::ACTORS), limit).await?;
+    let mut actors = list_actors(client, limit).await?;
     if app.terminal.format.is_human() {
         // People get a tree, scripts get full names.
         for actor in &mut actors {
@@ -117,10 +127,7 @@ async fn full_name(client: &Client, typed: &str) -> String {
     if typed == "node" || typed.starts_with("node/") {
         return typed.to_owned();
     }
-    let actors: Vec<Actor> = client
-        .list(Request::get(paths::ACTORS), ALL)
-        .await
-        .unwrap_or_default();
+    let actors = list_actors(client, ALL).await.unwrap_or_default();
     let mut fitting = actors
         .into_iter()
         .filter(|actor| actor.name.ends_with(&format!("/{typed}")));
@@ -139,10 +146,7 @@ async fn restart(app: &App, actor: &str) -> Result<Exit, CliError> {
         .await;
     let outcome = match asked {
         Err(error) if error.exit == Exit::NotFound => {
-            let actors: Vec<Actor> = client
-                .list(Request::get(paths::ACTORS), ALL)
-                .await
-                .unwrap_or_default();
+            let actors = list_actors(&client, ALL).await.unwrap_or_default();
             let names: Vec<String> = actors.into_iter().map(|actor| actor.name).collect();
             return Err(suggested(
                 error,

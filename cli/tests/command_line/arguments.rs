@@ -124,8 +124,8 @@ fn empty_names_are_refused_but_any_path_of_the_api_is_sent() {
 }
 
 #[test]
-fn failed_checks_have_advice_beside_their_command() {
-    let first = ".checks[0] | .result, .command, (.advice | length > 0)";
+fn failed_check_has_the_command_that_fixes_it() {
+    let first = ".checks[0] | .result, .command";
     let ran = Home::new().run(&["doctor", "--jq", first]);
-    assert_eq!(ran.out, "fail\ncaxton node start\ntrue\n", "{ran:?}");
+    assert_eq!(ran.out, "fail\ncaxton node start\n", "{ran:?}");
 }

@@ -1,7 +1,7 @@
 //! The directory of the cluster's agents: which node runs an agent, and which agents offer a service.
 //!
 //! Its rows are part of the replicated state. Each name exists once in the cluster, because a node enters an agent before
-//! it deploys it. Agents that an earlier version deployed under one name on several nodes all go on: each of these nodes
+//! it deploys it. The data of Caxton 0.1 can have one name on several nodes. All these agents go on: each of their nodes
 //! finds its own, and the others find the one that was entered first.
 //!
 //! - this file: reads entries
@@ -314,9 +314,9 @@ impl Directory {
         timeout(CATCH_UP, known).await.is_ok()
     }
 
-    /// Whether the cluster has a control group, and with it a directory. That of an earlier version gets one when its node
-    /// with the CA is upgraded.
-    async fn has_group(&self) -> bool {
+    /// Whether the control group has been founded, and with it the directory. At the first start on a new folder, or on one of
+    /// Caxton 0.1, that waits for the node with the CA.
+    async fn is_founded(&self) -> bool {
         let mut revision = self.parts.control.revision();
         if *revision.borrow() > 0 || has_control_group(self.parts.state.borrow().state.version) {
             return true;
@@ -336,7 +336,7 @@ impl Directory {
         &self,
         change: impl Future<Output = Result<(), DirectoryError>>,
     ) -> Result<(), DirectoryError> {
-        if !self.has_group().await {
+        if !self.is_founded().await {
             self.failed.notify_one();
             return Ok(());
         }
@@ -441,17 +441,16 @@ impl RemoteAgents for Directory {
 
     fn is_behind(&self) -> bool {
         let control = &self.parts.control;
-        // A cluster whose CA has an earlier version has no rows. Nor has a node that was killed before it stored any, and
-        // the cluster state shows a control group only once that has several voters. So a member without rows expects them,
-        // unless it sees a node of that earlier version.
-        let has_group = || {
+        // A node that was killed before it stored any rows has none, and the cluster state shows a control group only once
+        // that has several voters. So a node without rows expects them, unless it is the only member.
+        let expects_rows = || {
             let state = Arc::clone(&self.parts.state.borrow());
             *control.revision().borrow() > 0
                 || control.voters() > 0
                 || has_control_group(state.state.version)
                 || (state.state.members.iter()).any(|member| member != self.parts.own.as_str())
         };
-        !control.has_caught_up() && has_group()
+        !control.has_caught_up() && expects_rows()
     }
 
     fn find(&self, tenant: &TenantId, service: &str) -> Vec<Address> {

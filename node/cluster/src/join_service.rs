@@ -125,8 +125,8 @@ impl JoinHandler for JoinService {
     }
 }
 
-/// The members that can act as the CA: the one that leads the control group. In a cluster without a group, the CA has an
-/// earlier version, and its node names itself.
+/// The members that can act as the CA: the one that leads the control group. A node that has not received the rows of
+/// the group yet, as at its first start, takes the members that name themselves.
 pub(crate) fn authorities<'a>(
     control: &ControlState,
     members: &'a [Member],
@@ -135,11 +135,11 @@ pub(crate) fn authorities<'a>(
         Role::Follower { leader } => leader.clone(),
         Role::Leader { .. } => None,
     };
-    let has_group = !control.list(VOTERS).is_empty();
+    let has_rows = !control.list(VOTERS).is_empty();
     members.iter().filter(move |member| match &leader {
         Some(leader) => member.name == *leader,
         None => {
-            !has_group
+            !has_rows
                 && matches!(member.state, State::Alive | State::Suspect)
                 && member.facts.contains_key(CA_FACT)
         }

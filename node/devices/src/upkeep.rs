@@ -126,7 +126,7 @@ impl Devices {
     /// Announces this node's gateway, and on the leader deletes the rows that are no longer needed.
     pub(crate) async fn keep_rows(self: Arc<Self>) {
         let (mut revision, mut missing) = (self.control().revision(), BTreeSet::new());
-        // A cluster without remote agents gets no rows, so its nodes can be of an earlier version.
+        // A cluster without remote agents needs no rows.
         while !self.is_used() && revision.changed().await.is_ok() {}
         let mut collected = Instant::now();
         loop {

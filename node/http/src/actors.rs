@@ -6,7 +6,7 @@ use axum::{Json, http::StatusCode};
 use caxton_actors::supervision::{ChildState, ChildStatus};
 use caxton_api::{
     codes,
-    queries::{PageQuery, TreeQuery},
+    queries::TreeQuery,
     types::{Actor, Page, counted},
 };
 use tokio::time::Instant;
@@ -25,13 +25,6 @@ use crate::app::App;
 const ROOT: &str = "node";
 /// Name of the supervisor of all agents.
 const AGENTS: &str = "agents";
-
-pub(crate) async fn list_actors(call: &Call) -> Answer<Json<Page<Actor>>> {
-    let query: PageQuery = call.query()?;
-    let limit = limit(query.limit)?;
-    let node = call.node()?;
-    Ok(Json(page_of(tree(node), query.cursor.as_deref(), limit)))
-}
 
 pub(crate) async fn list_node_actors(call: &Call) -> Answer<Json<Page<Actor>>> {
     let query: TreeQuery = call.query()?;

@@ -131,7 +131,7 @@ fn shape(cluster: &Cluster, member: &membership::Member) -> Member {
         certificate.map(|certificate| rfc3339(certificate.not_after))
     };
     let control_nodes = cluster.control.control_nodes();
-    // A member that was lost while it led cannot withdraw what it reported. A CA of an earlier version has no control group.
+    // A member that was lost while it led cannot withdraw what it reported. Before its first rows this node knows no leader.
     let leads =
         control_nodes.is_empty() || cluster.leader().is_some_and(|name| name == member.name);
     let disk = (member.name.parse().ok())

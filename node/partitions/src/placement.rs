@@ -84,8 +84,8 @@ pub(crate) fn hashed(agent: &Address, partitions: &[PartitionId]) -> PartitionId
 }
 
 impl Partitions {
-    /// Whether all running members have published a disk: those of earlier versions have none.
-    pub async fn is_supported(&self) -> bool {
+    /// Whether all running members have published a disk, which each does right after its first start. Waits a moment for that.
+    async fn has_all_disks(&self) -> bool {
         let deadline = Instant::now() + PUBLISHED_WITHIN;
         loop {
             let (layout, members) = (self.service.layout(), self.service.cluster().members());
@@ -107,13 +107,13 @@ impl Partitions {
         if !self.service.layout().partitions.is_empty() {
             return true;
         }
-        self.service.cluster().members().len() >= COPIES && self.is_supported().await
+        self.service.cluster().members().len() >= COPIES && self.has_all_disks().await
     }
 
     /// Refuses a constraint that no member meets.
     pub async fn check(&self, constraint: &Constraint) -> Result<(), PartitionError> {
-        if !self.is_supported().await && self.service.layout().partitions.is_empty() {
-            let reason = "not all nodes can keep partitions yet: finish the upgrade, or deploy with --pinned";
+        if !self.has_all_disks().await && self.service.layout().partitions.is_empty() {
+            let reason = "not all nodes can keep partitions yet: wait until all have started, or deploy with --pinned";
             return Err(PartitionError::Conflict(reason.to_owned()));
         }
         let (layout, members) = (self.service.layout(), self.service.cluster().members());

@@ -11,7 +11,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::{App, doctor, files::NewFile};
+use super::{App, doctor, files::NewFile, node::actors_request};
 use crate::{
     args::{Bundle, NodeFlags},
     client::{Client, Request},
@@ -28,7 +28,7 @@ const ITEMS_MAX: usize = 2_000;
 const RECENT_MAX: usize = 500;
 
 /// The lists of the API in the archive: file, path, contents.
-const LISTS: [(&str, &str, &str); 10] = [
+const LISTS: [(&str, &str, &str); 9] = [
     (
         "nodes.json",
         paths::NODES,
@@ -40,11 +40,6 @@ const LISTS: [(&str, &str, &str); 10] = [
         "members.json",
         paths::MEMBERS,
         "members, as this node sees them",
-    ),
-    (
-        "actors.json",
-        paths::ACTORS,
-        "the supervision tree of this node",
     ),
     (
         "agents.json",
@@ -198,6 +193,12 @@ async fn of_cluster(client: &Client, entries: &mut Entries) {
     for (name, path, contents) in LISTS {
         entries.add(name, contents, list(Request::get(path), ITEMS_MAX).await);
     }
+    let actors = async { list(actors_request(client).await?, ITEMS_MAX).await };
+    entries.add(
+        "actors.json",
+        "the supervision tree of this node",
+        actors.await,
+    );
     entries.add(
         "authority.json",
         "public facts of the CA",

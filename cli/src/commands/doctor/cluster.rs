@@ -100,7 +100,7 @@ fn silent(missing: &BTreeSet<String>, members: &[Member]) -> Option<Check> {
         .map(|member| member.name.as_str())
         .collect();
     let found = format!("no checks from {}", names.join(", "));
-    let advice = "these nodes run an earlier release, refuse this credential, or have no connection to this node";
+    let advice = "these nodes refuse this credential, or have no connection to this node";
     (!names.is_empty()).then(|| Check::warn("other nodes", found, advice))
 }
 

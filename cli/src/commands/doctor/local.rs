@@ -1,12 +1,10 @@
 //! Checks of this machine: the resources that a node needs.
 
-use std::{fs, path::Path};
+use std::fs;
 
-use caxton_api::types::Node;
 use rustix::process::{Resource, getrlimit};
 
 use super::Check;
-use crate::values::bytes;
 
 /// Each connection, store file and log needs one.
 const OPEN_FILES_GOOD: u64 = 65_536;
@@ -14,13 +12,8 @@ const OPEN_FILES_GOOD: u64 = 65_536;
 const OPEN_FILES_POOR: u64 = 1_024;
 /// Enough for 10,000 agents and the node.
 const MAPPINGS_GOOD: u64 = 65_530;
-/// With less, the store soon rejects writes.
-const DISK_WARN_BYTES: u64 = 1 << 30;
-/// With less, the store is about to reject writes.
-const DISK_FAIL_BYTES: u64 = 100 << 20;
 
-/// The checks; that of the disk needs a node on this machine.
-pub(super) fn checks(node: Option<&Node>) -> Vec<Check> {
+pub(super) fn checks() -> Vec<Check> {
     vec![
         open_files(getrlimit(Resource::Nofile).current),
         mappings(
@@ -28,7 +21,6 @@ pub(super) fn checks(node: Option<&Node>) -> Vec<Check> {
                 .ok()
                 .as_deref(),
         ),
-        disk(node),
     ]
 }
 
@@ -63,27 +55,6 @@ fn mappings(text: Option<&str>) -> Check {
     }
 }
 
-fn disk(node: Option<&Node>) -> Check {
-    let Some(node) = node else {
-        return Check::skip("disk", "no node found on this machine");
-    };
-    let path = Path::new(&node.data);
-    match rustix::fs::statvfs(path) {
-        Ok(seen) => free(seen.f_bavail.saturating_mul(seen.f_frsize), &node.data),
-        Err(error) => Check::skip("disk", format!("{}: {error}", node.data)),
-    }
-}
-
-fn free(left: u64, data: &str) -> Check {
-    let found = format!("{} free for {data}", bytes(left));
-    let advice = "free space on that disk, or move the data with --data";
-    match left {
-        DISK_WARN_BYTES.. => Check::pass("disk", found),
-        DISK_FAIL_BYTES.. => Check::warn("disk", found, advice),
-        _ => Check::fail("disk", found, advice),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::{super::CheckStatus, *};
@@ -110,10 +81,5 @@ mod tests {
                 CheckStatus::Skip
             ]
         );
-        assert_eq!(
-            results(&[5 << 30, 500 << 20, 1 << 20].map(|left| free(left, "/d"))),
-            [CheckStatus::Pass, CheckStatus::Warn, CheckStatus::Fail]
-        );
-        assert_eq!(disk(None).result, CheckStatus::Skip);
     }
 }

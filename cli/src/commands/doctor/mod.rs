@@ -129,20 +129,15 @@ impl Check {
     fn of_error(check: &'static str, error: &CliError) -> Self {
         let mut found = vec![error.what.clone()];
         found.extend(error.why.iter().map(|why| why.trim().to_owned()));
-        let Fixes {
-            mut hints,
-            commands,
-        } = Invocation::default().fixes(error);
-        // Scripts read `advice` of every failed check.
-        if hints.is_empty() {
-            hints.extend(error.fix.iter().map(ToString::to_string));
-        }
+        let Fixes { hints, commands } = Invocation::default().fixes(error);
         let command = commands
             .into_iter()
             .find(|command| command != "caxton doctor");
         Self {
+            result: CheckStatus::Fail,
+            advice: (!hints.is_empty()).then(|| hints.join("; ")),
             command,
-            ..Self::fail(check, found.join(": "), hints.join("; "))
+            ..Self::pass(check, found.join(": "))
         }
     }
 }
@@ -202,11 +197,8 @@ async fn problems(app: &App, checks: &[Check]) -> Vec<Finding> {
 
 /// Runs all checks.
 pub(super) async fn checks(app: &App) -> Vec<Check> {
-    let (mut checks, node) = remote::checks(app).await;
-    // Nodes check their own disk, except those of earlier versions.
-    let is_disk_known = checks.iter().any(|check| check.check == "disk");
-    let seen = local::checks(node.as_ref()).into_iter();
-    checks.extend(seen.filter(|check| !is_disk_known || check.check != "disk"));
+    let mut checks = remote::checks(app).await;
+    checks.extend(local::checks());
     for command in checks.iter_mut().filter_map(|check| check.command.as_mut()) {
         *command = app.invocation.on_same_node(command);
     }

@@ -12,22 +12,20 @@ use super::{
     Check, cluster,
 };
 use crate::{
-    client::{Client, Request, fault},
+    client::{Client, Request},
     context::Contexts,
     error::CliError,
     explain,
-    values::{relative, shell_word},
+    values::shell_word,
 };
 
 /// From this clock difference on, there is a warning.
 const SKEW_WARN_SECONDS: u64 = 5;
 /// From this clock difference on, tokens and certificates begin to fail.
 const SKEW_FAIL_SECONDS: u64 = 60;
-/// Certificates are normally renewed long before.
-const EXPIRY_WARN_DAYS: i64 = 7;
 
-/// The checks, and the node if it runs on this machine.
-pub(super) async fn checks(app: &App) -> (Vec<Check>, Option<Node>) {
+/// The checks of the context, its node and the cluster of that one.
+pub(super) async fn checks(app: &App) -> Vec<Check> {
     let mut checks = Vec::new();
     let client = match connect(app, &mut checks) {
         Ok(client) => client,
@@ -44,13 +42,13 @@ pub(super) async fn checks(app: &App) -> (Vec<Check>, Option<Node>) {
                 ],
                 "no context",
             ));
-            return (checks, None);
+            return checks;
         }
     };
     match client.send(Request::get(paths::LIVE)).await {
         Err(error) => {
             unreachable(&mut checks, &error);
-            (checks, None)
+            checks
         }
         Ok(answer) => {
             let (place, trust) = match client.local_data() {
@@ -73,8 +71,7 @@ pub(super) async fn checks(app: &App) -> (Vec<Check>, Option<Node>) {
                 let of_cluster = cluster::checks(&client, &node.name, &checks).await;
                 checks.extend(of_cluster);
             }
-            let here = fault::host(&client.server()).is_ok_and(|host| fault::is_loopback(&host));
-            (checks, node.filter(|_| here))
+            checks
         }
     }
 }
@@ -231,16 +228,7 @@ async fn access(client: &Client, checks: &mut Vec<Check>) -> Option<Node> {
     }
     let path = paths::fill(paths::NODE, &[&who.node]);
     match client.call::<Node>(Request::get(path)).await {
-        Ok(node) => {
-            // Nodes of earlier versions do not check this themselves.
-            if !checks
-                .iter()
-                .any(|check| check.check == "certificate" || check.check == "api-certificate")
-            {
-                checks.push(certificate(&node, Timestamp::now()));
-            }
-            Some(node)
-        }
+        Ok(node) => Some(node),
         Err(error) if error.status == Some(403) => {
             checks.push(Check::skip(
                 "nodes",
@@ -249,30 +237,9 @@ async fn access(client: &Client, checks: &mut Vec<Check>) -> Option<Node> {
             None
         }
         Err(error) => {
-            checks.push(Check::of_error("certificate", &error));
+            checks.push(Check::of_error("nodes", &error));
             None
         }
-    }
-}
-
-fn certificate(node: &Node, now: Timestamp) -> Check {
-    let expires = &node.certificate_expires_at;
-    let Ok(at) = expires.parse::<Timestamp>() else {
-        return Check::skip("certificate", "the node does not report the expiry date");
-    };
-    let left = (at.as_second() - now.as_second()) / 86_400;
-    let found = format!("expires {} ({expires})", relative(now, expires));
-    let advice = "restart the node: it renews its certificate when it starts; then look at its log";
-    if at <= now {
-        Check::fail(
-            "certificate",
-            format!("expired {} ago ({expires})", relative(now, expires)),
-            advice,
-        )
-    } else if left < EXPIRY_WARN_DAYS {
-        Check::warn("certificate", found, advice)
-    } else {
-        Check::pass("certificate", found)
     }
 }
 

@@ -380,12 +380,7 @@ async fn cluster(walk: &mut Walk, home: &Home) -> Result<()> {
     )?;
     walk.change(step("reload_node", &["node-2"])).await?;
     walk.change(step("restart_actor", &["node/pulse"])).await?;
-    for id in [
-        "drain_node",
-        "undrain_node",
-        "drain_named_node",
-        "undrain_named_node",
-    ] {
+    for id in ["drain_named_node", "undrain_named_node"] {
         walk.change(step(id, &["node-2"])).await?;
     }
     walk.no_change(step("recover", &[])).await?;
@@ -407,7 +402,7 @@ async fn cluster(walk: &mut Walk, home: &Home) -> Result<()> {
 async fn departures(
     walk: &mut Walk,
     home: &Home,
-    [first, second, third]: [NodeProcess; 3],
+    [_first, second, third]: [NodeProcess; 3],
 ) -> Result<()> {
     let healthy = || {
         succeed(
@@ -422,16 +417,5 @@ async fn departures(
     walk.change(step("remove_member", &["node-3"])).await?;
     healthy()?;
     walk.change(step("leave_named_node", &["node-2"])).await?;
-    second.wait()?;
-    let fourth = home.start_node(&["--join", &first.mesh_address()?, "--name", "node-4"])?;
-    succeed(
-        home,
-        "caxton --context node-4 cluster status --wait healthy --timeout 60s",
-    )?;
-    let at_fourth = home.client_of(Some("node-4"))?;
-    let key = walk.stranger.target().api_key.clone().context("no key")?;
-    walk.stranger = with_key(&at_fourth, Some(key.expose().to_owned()))?;
-    walk.owner = at_fourth;
-    walk.change(step("leave_cluster", &[])).await?;
-    fourth.wait().map(drop)
+    second.wait().map(drop)
 }

@@ -183,7 +183,6 @@ fn node() -> Vec<Row> {
             Thing("@node", "none"),
             Allowed::Roles("a"),
         ),
-        row("GET", paths::ACTORS, Whole, Allowed::Roles("ao")),
         row(
             "POST",
             paths::ACTOR_RESTART,
@@ -405,9 +404,6 @@ fn cluster() -> Vec<Row> {
         row("POST", paths::RECOVERY, Whole, all),
         row("GET", paths::BACKUP, Whole, all),
         row("POST", paths::RESTORE, Whole, all),
-        row("POST", paths::CLUSTER_LEAVE, Whole, all).breaks(),
-        row("POST", paths::CLUSTER_DRAIN, Whole, operates).breaks(),
-        row("DELETE", paths::CLUSTER_DRAIN, Whole, operates),
         row("POST", paths::NODE_LEAVE, member, all).breaks(),
         row("POST", paths::NODE_DRAIN, member, operates).breaks(),
         row("DELETE", paths::NODE_DRAIN, member, operates),

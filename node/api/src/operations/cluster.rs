@@ -28,9 +28,7 @@ pub const PARTITIONS: &str = "/api/v1/cluster/partitions";
 pub const RECOVERY: &str = "/api/v1/cluster/recovery";
 pub const BACKUP: &str = "/api/v1/cluster/backup";
 pub const RESTORE: &str = "/api/v1/cluster/restore";
-pub const CLUSTER_LEAVE: &str = "/api/v1/cluster/leave";
 pub const NODE_LEAVE: &str = "/api/v1/nodes/{node}/leave";
-pub const CLUSTER_DRAIN: &str = "/api/v1/cluster/drain";
 pub const NODE_DRAIN: &str = "/api/v1/nodes/{node}/drain";
 pub const AUTHORITY: &str = "/api/v1/cluster/authority";
 pub const TRUST: &str = "/api/v1/cluster/trust";
@@ -132,25 +130,11 @@ fn cluster() -> Vec<Operation> {
             .status(413, "The body is too large")
             .status(415, "The body is not `application/octet-stream`")
             .status(422, "The step is malformed, or no node meets a constraint"),
-        post("leave_cluster", CLUSTER_LEAVE)
-            .doc(
-                "Removes this node from its cluster permanently.\n\n\
-                 Its copies of partitions move to other nodes first. The CA revokes the node's \
-                 certificates and frees its name; the node drains and stops.",
-            )
-            .needs(ClusterAdmin, Target::Cluster)
-            .changes(&[MemberRemoved])
-            .timeout(Timeout::Work)
-            .status(202, "The node is leaving")
-            .status(
-                409,
-                "The node is the CA, the CA does not respond, the cluster would lose its majority, \
-                 the node has pinned agents, or durable messages wait for another one",
-            ),
         post("leave_named_node", NODE_LEAVE)
             .doc(
                 "Removes a running node from its cluster permanently.\n\n\
-                 As `POST /cluster/leave` on that node.",
+                 Its copies of partitions move to other nodes first. The CA revokes the node's \
+                 certificates and frees its name; the node drains and stops.",
             )
             .needs(ClusterAdmin, Target::Cluster)
             .changes(&[MemberRemoved])
@@ -162,24 +146,13 @@ fn cluster() -> Vec<Operation> {
                 "The node is the CA, the CA does not respond, the cluster would lose its majority, \
                  the node has pinned agents, or durable messages wait for another one",
             ),
-        post("drain_node", CLUSTER_DRAIN)
+        post("drain_named_node", NODE_DRAIN)
             .doc(
-                "Drains this node: it hands over its partitions and accepts no new agents, also \
+                "Drains a node: it hands over its partitions and accepts no new agents, also \
                  after a restart.\n\n\
                  Success means that the node is safe to stop. While pinned agents run on it, the drain \
                  is refused. If no other node can lead one of its partitions, it begins and fails.",
             )
-            .needs(Operate, Target::Node)
-            .changes(&[ResourceUpdated])
-            .status(204, "The node runs no agents, and accepts no new ones")
-            .status(409, "Agents still run on the node"),
-        delete("undrain_node", CLUSTER_DRAIN)
-            .doc("Ends the drain: this node accepts new agents again.")
-            .needs(Operate, Target::Node)
-            .changes(&[ResourceUpdated])
-            .status(204, "The node accepts new agents"),
-        post("drain_named_node", NODE_DRAIN)
-            .doc("Drains a node: it accepts no new agents.")
             .needs(Operate, Target::Node)
             .changes(&[ResourceUpdated])
             .at(Responder::Node)

@@ -32,7 +32,6 @@ pub const LOAD: &str = "/api/v1/load";
 pub const HISTORY: &str = "/api/v1/history";
 pub const LIMITS: &str = "/api/v1/limits";
 pub const NODE_ACTORS: &str = "/api/v1/nodes/{node}/actors";
-pub const ACTORS: &str = "/api/v1/actors";
 pub const ACTOR_RESTART: &str = "/api/v1/actors/{actor}/restart";
 
 pub(super) fn sections() -> Vec<Vec<Operation>> {
@@ -163,16 +162,11 @@ fn metrics() -> Vec<Operation> {
 fn actors() -> Vec<Operation> {
     vec![
         get("list_node_actors", NODE_ACTORS)
-            .doc("Lists the actors of a node's supervision tree.")
+            .doc("Lists the actors of a node's supervision tree, each after its supervisor.")
             .needs(Operate, Target::Node)
             .at(Responder::Node)
-            .query::<TreeQuery>()
-            .page::<Actor>("A page of actors"),
-        get("list_actors", ACTORS)
-            .doc("Lists the actors of the supervision tree, each after its supervisor.")
-            .needs(Operate, Target::Node)
             .local()
-            .query::<PageQuery>()
+            .query::<TreeQuery>()
             .page::<Actor>("A page of actors"),
         post("restart_actor", ACTOR_RESTART)
             .doc("Restarts an actor, whatever its state, and resets its restart intensity.")

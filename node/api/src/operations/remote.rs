@@ -59,8 +59,7 @@ fn remote_agents() -> Vec<Operation> {
             .json::<EnrollmentToken>(201, "The token with its secret")
             .status(
                 409,
-                "This node is in no cluster, a member runs an earlier release, or `agent` is \
-                 revoked or runs a program",
+                "This node is in no cluster, or `agent` is revoked or runs a program",
             )
             .status(422, "A value is invalid or out of bounds"),
         delete("revoke_enrollment_token", ENROLLMENT_TOKEN)
@@ -167,10 +166,7 @@ fn remote_agents() -> Vec<Operation> {
             .changes(&[GroupUpdated])
             .at(Responder::Leader)
             .status(204, "The agent is in the group")
-            .status(
-                409,
-                "This node is in no cluster, or a member runs an earlier release",
-            ),
+            .status(409, "This node is in no cluster"),
         delete("remove_from_group", GROUP_AGENT)
             .doc(
                 "Removes an agent from a group.\n\n\

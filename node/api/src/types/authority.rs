@@ -24,8 +24,7 @@ pub struct Authority {
     pub authorities: Vec<AuthorityCertificate>,
     /// Revocation lists.
     pub lists: Vec<RevocationList>,
-    /// Lifetime of new revocation lists; 0 if an older node answers.
-    #[serde(default)]
+    /// Lifetime of new revocation lists.
     pub list_lifetime_s: u64,
     /// Notes for the operator, such as next steps.
     pub notes: Vec<String>,

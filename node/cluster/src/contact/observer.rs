@@ -123,7 +123,7 @@ impl ContactObserver {
         let mut others = view.members.iter().filter(|member| !member.is_own);
         let is_connected = others.any(|member| member.is_connected);
         let has_leader = has_running_leader(&role, |name| Some(view.member(name)?.state));
-        // A CA of an earlier version has no control group.
+        // A node knows no leader before it has received its first rows.
         let is_in_contact = is_connected && (has_leader || control.list(VOTERS).is_empty());
         let is_needed = has_others && !matches!(role, Role::Leader { .. });
         (self.contact).observe(self.environment.now(), is_needed, is_in_contact);

@@ -128,7 +128,7 @@ impl Forwarding {
                     answered = Some((candidate, response));
                     break;
                 }
-                // It has just failed, or has an earlier version. Nothing was done there, and the others continue.
+                // It has just failed, or refuses the call. Nothing was done there, and the others continue.
                 Err(SendError::Unreachable(_) | SendError::Refused(..)) => {
                     missing_nodes.push(candidate.clone());
                 }

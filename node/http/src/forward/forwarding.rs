@@ -244,8 +244,8 @@ impl Forwarding {
         request: Request,
         next: Next,
     ) -> Answer<Response> {
-        // Without a control group, the handler names the node with the CA.
-        if self.locations.leads() || !self.locations.has_group() {
+        // Before this node has its first rows, the handler names the node with the CA.
+        if self.locations.leads() || !self.locations.has_rows() {
             return Ok(next.run(request).await);
         }
         let outgoing = Outgoing {

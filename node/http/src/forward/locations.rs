@@ -94,7 +94,7 @@ impl Locations {
     /// The node that runs the agent or entity, if it is another one.
     pub(super) fn elsewhere(&self, address: &Address) -> Option<PeerName> {
         let agent = &self.responder(address.clone());
-        // In a cluster of an earlier version, several nodes could have an agent of this name. This node's own comes first.
+        // The data of Caxton 0.1 can have an agent of this name on several nodes. This node's own comes first.
         if self.gateway.open_port(agent).is_some() {
             return None;
         }
@@ -127,7 +127,7 @@ impl Locations {
         };
         let is_stopped = |id| self.gateway.running_leader_of(id).is_none();
         let pinned = placements(&self.control, &self.state.borrow());
-        // Without partitions the cluster can be one of an earlier version, whose directory is not complete.
+        // Without partitions the data can be that of Caxton 0.1, whose agents are listed only once their node has started.
         layout.partitions.is_empty()
             || pinned.iter().any(|(_, member)| member.as_str() == node)
             || (layout.partitions.iter()).any(|(id, row)| row.has_copy(node) && is_stopped(*id))
@@ -165,9 +165,8 @@ impl Locations {
         matches!(*self.control.role().borrow(), Role::Leader { .. })
     }
 
-    /// Whether this node knows a control group. A cluster of an earlier version has none until its node with the CA is
-    /// upgraded.
-    pub(super) fn has_group(&self) -> bool {
+    /// Whether this node has received rows of the control group. At its first start it has none.
+    pub(super) fn has_rows(&self) -> bool {
         *self.control.revision().borrow() > 0
     }
 

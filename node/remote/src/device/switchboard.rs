@@ -300,7 +300,7 @@ impl Switchboard {
             Event::Reset => self.reset(self.line_bytes_max, now),
             Event::Message { message, number } => self.deliver(&message, number, received),
             Event::Withdrawn { attempt, reason } => self.withdraw(attempt, &reason),
-            // It refuses a `done`, which must not be repeated. A gateway of 0.1 does not say which.
+            // It refuses a `done`, which must not be repeated. A busy gateway has not read it, and does not say which.
             Event::Error {
                 r#ref: None, id, ..
             } => {
