@@ -63,6 +63,7 @@ mod rollouts;
 mod run_history;
 mod secrets;
 mod service;
+mod services;
 pub(crate) mod shell;
 mod signals;
 mod signed_deployments;
