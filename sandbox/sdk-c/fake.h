@@ -11,7 +11,8 @@
 
 void fake_reset(void);
 
-// A message as a node delivers it, from `acme/tester` to `acme/agent`. Other fields can be changed before the delivery.
+// A message as a node delivers it, from `acme/tester` to `acme/agent`. It is durable, unless it is a query.
+// Its fields can be changed before the delivery.
 caxton_message_t fake_message(const char *id, caxton_performative_t performative, const char *content);
 // Runs one reaction. Returns false if it failed and was rolled back; that ends the conversation with the sender.
 bool fake_deliver(caxton_message_t message);
@@ -71,8 +72,8 @@ void fake_on_ask(const char *receiver, fake_response_t (*responder)(const caxton
 size_t fake_asked_len(void);
 const caxton_outgoing_t *fake_asked(size_t index);
 
-// Raises the default limits as a journal does, and makes the handling of a CAXTON_AT_LEAST_ONCE message a run.
-void fake_enable_journal(void);
+// The default is true, as on a node. Without a journal the limits are lower, and no message is a run.
+void fake_set_journal(bool has_journal);
 // Resolves the promise with this name in each run, this long after its start. A wait only for other promises fails the
 // reaction with `stuck`, even if the program takes the error.
 void fake_on_promise(const char *name, const char *content, uint64_t after_ms);

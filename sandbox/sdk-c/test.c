@@ -38,6 +38,11 @@ static void failed_reaction_is_rolled_back(void) {
   assert(is(fake_log(), "info: asked by acme/tester\ninfo: asked by acme/tester\ninfo: asked by acme/tester\n"));
 }
 
+static void message_is_durable_unless_it_is_a_query(void) {
+  assert(request("").delivery == CAXTON_AT_LEAST_ONCE);
+  assert(fake_message("m", CAXTON_QUERY, "").delivery == CAXTON_AT_MOST_ONCE);
+}
+
 static void replies_refer_to_the_request(void) {
   program = counts;
   caxton_message_t message = request("");
@@ -91,6 +96,7 @@ static void breaks_a_rule(const caxton_message_t *message) {
 }
 
 static void broken_rules_fail_the_reaction(void) {
+  fake_set_journal(false);
   program = breaks_a_rule;
   const char *cases[][2] = {
       {"key", "a key must not be empty"},
@@ -209,6 +215,7 @@ static void writes_large_values(const caxton_message_t *message) {
 }
 
 static void last_write_of_each_key_counts_towards_the_limit_of_a_reaction(void) {
+  fake_set_journal(false);
   program = writes_large_values;
   assert(!fake_deliver(request("18")) && fake_keys()[0] == NULL);
   assert(is(fake_error(), "limit `kv_write_bytes` exceeded: 1080044, allowed are 1048576"));
@@ -223,6 +230,7 @@ static void calls_often(const caxton_message_t *message) {
 }
 
 static void too_many_calls_fail_the_reaction_even_if_the_error_is_cleared(void) {
+  fake_set_journal(false);
   program = calls_often;
   assert(!fake_deliver(request("10500")) && fake_keys()[0] == NULL);
   assert(is(fake_error(), "limit `host_calls` exceeded: 10001, allowed are 10000"));
@@ -237,12 +245,6 @@ static void failed_reaction_ends_its_conversation(void) {
 }
 
 static bool has(const char *text, const char *part) { return text && strstr(text, part); }
-
-static caxton_message_t durable(const char *content) {
-  caxton_message_t message = request(content);
-  message.delivery = CAXTON_AT_LEAST_ONCE;
-  return message;
-}
 
 // Replies with the number of all requests.
 static fake_response_t stock(const caxton_message_t *asked) {
@@ -322,17 +324,17 @@ static void repeated_reaction_gets_the_stored_replies_to_durable_requests_only(v
   program = orders;
   fake_on_ask("stock", stock);
   fake_set_env("ITEM", "book");
-  assert(!fake_deliver(durable("")) && fake_asked_len() == 2);
+  assert(!fake_deliver(request("")) && fake_asked_len() == 2);
   fake_set_env("READY", "");
   assert(fake_redeliver() && is(fake_sent(0)->text, "3 2"));
-  assert(fake_deliver(durable("")) && is(fake_sent(0)->text, "4 5"));
+  assert(fake_deliver(request("")) && is(fake_sent(0)->text, "4 5"));
 }
 
 static void other_or_fewer_calls_diverge(void) {
   program = orders;
   fake_on_ask("stock", stock);
   fake_set_env("ITEM", "book");
-  assert(!fake_deliver(durable("")) && is(fake_error(), "not ready"));
+  assert(!fake_deliver(request("")) && is(fake_error(), "not ready"));
   fake_set_env("READY", "");
   fake_set_env("ITEM", "boot");
   assert(!fake_redeliver() && is(fake_error(), "diverged: call 1 differs from the stored call"));
@@ -367,7 +369,7 @@ static void refusal_or_timeout_is_stored_only_with_a_later_call(void) {
     fake_reset();
     fake_on_ask("stock", stock);
     fake_on_ask("bank", cases[at].first);
-    assert(!fake_deliver(durable(cases[at].content)));
+    assert(!fake_deliver(request(cases[at].content)));
     fake_on_ask("bank", refuses);
     assert(!fake_redeliver() && is(fake_log(), cases[at].log));
   }
@@ -608,6 +610,7 @@ static void entity_whose_first_reaction_fails_is_not_kept(void) {
 int main(void) {
   void (*tests[])(void) = {
       failed_reaction_is_rolled_back,
+      message_is_durable_unless_it_is_a_query,
       replies_refer_to_the_request,
       errors_are_not_answered,
       health_probe_is_answered_by_the_sdk,

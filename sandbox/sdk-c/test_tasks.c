@@ -27,14 +27,13 @@ static fake_tool_result_t mirror(const char *arguments) { return (fake_tool_resu
 
 static bool react(void (*test)(void), bool has_journal) {
   fake_reset();
-  if (has_journal) fake_enable_journal();
+  if (!has_journal) fake_set_journal(false);
   fake_on_ask("stock", echo);
   fake_on_tool((caxton_tool_t){.name = "shop/price"}, mirror);
   fake_set_response(API, (caxton_response_t){200, (caxton_header_t[]){{"a", "b"}, {0}}, "page", 0});
   caxton_tool_call_t calls[] = {{"1", "shop/price", "{}"}, {0}};
   fake_add_completion("chat", (caxton_completion_t){.text = "hello", .tool_calls = calls});
   caxton_message_t message = fake_message("m1", CAXTON_REQUEST, "");
-  message.delivery = CAXTON_AT_LEAST_ONCE;
   program = test;
   return fake_deliver(message);
 }

@@ -203,7 +203,7 @@ export function unsubscribe(topic: string): void;
 /** Running agents of the same tenant that offer a service, sorted. */
 export function find(service: string): string[];
 
-/** Durable keys, by default of up to 256 bytes with values of up to 64 KiB. Reads see the writes of the same reaction. */
+/** Durable keys, by default of up to 256 bytes with values of up to 8 MiB. A reaction reads its own writes. */
 export const kv: {
   get(key: string): Uint8Array | undefined;
   set(key: string, value: Content): void;

@@ -11,7 +11,7 @@ reaction_t reaction;
 
 void fake_reset(void) {
   keep_nothing();
-  node = (node_t){.now_ms = 1767225600000};
+  node = (node_t){.now_ms = 1767225600000, .has_journal = true};
   reaction = (reaction_t){0};
 }
 
@@ -134,7 +134,7 @@ caxton_message_t fake_message(const char *id, caxton_performative_t performative
       .content_type = "text/plain",
       .content = content,
       .content_bytes = strlen(content),
-      .delivery = CAXTON_AT_MOST_ONCE,
+      .delivery = performative == CAXTON_QUERY ? CAXTON_AT_MOST_ONCE : CAXTON_AT_LEAST_ONCE,
   };
 }
 

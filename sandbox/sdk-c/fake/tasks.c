@@ -12,7 +12,7 @@
 #define NAME_BYTES_MAX 64
 
 #define NEVER UINT64_MAX
-#define RUN "a run: `fake_enable_journal` and a message with CAXTON_AT_LEAST_ONCE"
+#define RUN "a run: a durable message, on a node with a journal"
 
 typedef struct {
   bool is_open, is_external, is_cancelled;
@@ -21,7 +21,7 @@ typedef struct {
   host_event_t event; // The task owns it while it is open.
 } task_t;
 
-void fake_enable_journal(void) { node.has_journal = true; }
+void fake_set_journal(bool has_journal) { node.has_journal = has_journal; }
 
 void fake_on_promise(const char *name, const char *content, uint64_t after_ms) {
   entry_t promise = {.name = keep_text(name), .value = keep_text(content), .data = keep(&after_ms, sizeof after_ms)};
@@ -29,7 +29,7 @@ void fake_on_promise(const char *name, const char *content, uint64_t after_ms) {
 }
 
 void fake_cancel_at_wait(size_t number) {
-  if (!node.has_journal || number == 0) end_test("expected a number from 1, after `fake_enable_journal`");
+  if (!node.has_journal || number == 0) end_test("expected a number from 1, on a node with a journal");
   node.cancelled_wait = number;
 }
 

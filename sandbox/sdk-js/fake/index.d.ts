@@ -20,7 +20,7 @@ import type {
   Turn,
 } from '../index.js';
 
-/** A message as a node delivers it. */
+/** A message as a node delivers it: durable, unless it is a `query` or has another `delivery`. */
 export function message(
   content?: Content,
   performative?: Performative,
@@ -118,7 +118,7 @@ export interface NodeOptions {
   topics?: string[];
   /** The start of the clock for timers. The default is the present. */
   now?: Date;
-  /** Raises the default limits, and makes the handling of a durable message a run. */
+  /** The default is `true`, as on a node. Without a journal the limits are lower, and no message is a run. */
   journal?: boolean;
   /** Denies a call by throwing `Denied`. */
   rule?: (call: Call) => void;

@@ -12,7 +12,7 @@ export function message(content = '', performative = 'request', fields = {}) {
     receiver: 'acme/agent',
     conversationId: 'cnv_00000000000000000000000001',
     contentType: 'text/plain',
-    delivery: 'at-most-once',
+    delivery: performative === 'query' ? 'at-most-once' : 'at-least-once',
     ...fields,
     performative,
     content: toBytes(content),
@@ -26,7 +26,6 @@ export function schedule(name, time = new Date()) {
     sender: 'node',
     conversationId: subConversation(name, text),
     replyWith: SCHEDULE_MARK + name,
-    delivery: 'at-least-once',
   });
 }
 

@@ -95,7 +95,7 @@ export class Node {
     this.sentParts = this.#outside.parts;
     this.#agent = new Actor(protocols);
     this.#agent.topics = new Topics(topics);
-    this.#timeline = { nowMs: now.getTime(), hasJournal: journal ?? false, promises: new Map() };
+    this.#timeline = { nowMs: now.getTime(), hasJournal: journal ?? true, promises: new Map() };
   }
 
   get kv() {
@@ -178,7 +178,7 @@ export class Node {
   /** @param {number} number */
   cancelAtWait(number) {
     if (!this.#timeline.hasJournal || !Number.isInteger(number) || number < 1) {
-      throw new RangeError('expected a number from 1, on a `new Node({ journal: true })`');
+      throw new RangeError('expected a number from 1, on a node with a journal');
     }
     this.#timeline.cancelledWait = number;
   }
@@ -238,10 +238,12 @@ export class Node {
     try {
       yield* reaction.run(program);
     } catch (exception) {
-      // A node retries a durable message after a fault. Otherwise it answers, or makes a dead letter.
+      // A node retries a durable message after a fault. After an error it is a dead letter, unless it is no run and an
+      // agent receives that error.
       const isDurable = received.delivery === 'at-least-once';
       const isRetried = isDurable && !(exception instanceof ContractError);
-      if (isRetried || (isDurable && isOneWay(received))) this.#failed.push({ received, delegated, stored });
+      const isDeadLetter = isDurable && (this.#timeline.hasJournal || !isAnsweredToAgent(received));
+      if (isRetried || isDeadLetter) this.#failed.push({ received, delegated, stored });
       if (!isRetried) {
         actor.conversations.end(conversation, peer);
         actor.pending = actor.pending.without(received);
@@ -372,8 +374,9 @@ export class Node {
   }
 }
 
-/** Whether no sender receives an error of the reaction. @param {Message} message */
-const isOneWay = ({ timer, schedule, topic }) => (timer ?? schedule ?? topic) !== undefined;
+/** Whether an agent receives an error of the reaction. @param {Message} message */
+const isAnsweredToAgent = ({ sender, timer, schedule, topic }) =>
+  !sender.startsWith('operator:') && (timer ?? schedule ?? topic) === undefined;
 
 /** @param {Outgoing} message */
 const isPublication = ({ receiver }) => receiver.startsWith(TOPIC_RECEIVER);

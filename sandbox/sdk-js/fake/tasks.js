@@ -8,7 +8,7 @@ const OPEN_MAX = 256;
 const EXTERNAL_MAX = 16;
 
 const INTERNAL = ['ask', 'sleep', 'promise'];
-const RUN = "a run: `new Node({ journal: true })` and a message with `delivery: 'at-least-once'`";
+const RUN = 'a run: a durable message, on a node with a journal';
 
 export class Stuck extends Error {
   name = 'Stuck';

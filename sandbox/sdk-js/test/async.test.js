@@ -7,7 +7,6 @@ import { TextDecoder as ProgramDecoder } from '../src/web/encoding.js';
 
 const URL = 'https://shop.example/';
 const DAY = 86_400_000;
-const durable = () => message('', 'request', { delivery: 'at-least-once' });
 const sleep = (/** @type {number} */ delay) => new Promise((resolve) => setTimeout(resolve, delay));
 
 /** The result of a function that runs in a reaction. @param {Node} node @param {() => Promise<unknown>} run */
@@ -69,14 +68,16 @@ test('log has the first error of `Promise.any`', async () => {
 });
 
 test('long timer needs a run only if nothing else can end the wait', async () => {
-  const node = new Node({ journal: true });
+  const node = new Node();
+  const once = message('', 'request', { delivery: 'at-most-once' });
   node.onFetch(URL, 'ok');
-  assert.equal(await resultOf(node, async () => (await fetch(URL, { signal: AbortSignal.timeout(DAY) })).text()), 'ok');
+  const fetches = async () => (await fetch(URL, { signal: AbortSignal.timeout(DAY) })).text();
+  assert.equal(await resultOf(node, fetches, once), 'ok');
   await assert.rejects(
-    resultOf(node, () => sleep(DAY)),
+    resultOf(node, () => sleep(DAY), once),
     /needs a run/,
   );
-  await resultOf(node, () => sleep(DAY), durable());
+  await resultOf(node, () => sleep(DAY));
 });
 
 test('timers without delay do not starve a task', async () => {
@@ -90,27 +91,23 @@ test('timers without delay do not starve a task', async () => {
 });
 
 test('tasks can be awaited, raced and waited for at once', async () => {
-  const node = new Node({ journal: true });
+  const node = new Node();
   node.onPromise('paid', 'yes', { after: DAY });
   node.onPrompt('chat', { pieces: ['a', 'b'] });
-  const results = await resultOf(
-    node,
-    async () => {
-      const paid = tasks.promise('paid');
-      const first = await Promise.race([paid, tasks.sleep(1000).then(() => 'timeout')]);
-      const stream = tasks.stream('chat', 'hi');
-      const pieces = [];
-      for await (const piece of stream) pieces.push(piece);
-      return [first, decode(paid.wait()), decode(await paid), pieces, stream.completion.text];
-    },
-    durable(),
-  );
+  const results = await resultOf(node, async () => {
+    const paid = tasks.promise('paid');
+    const first = await Promise.race([paid, tasks.sleep(1000).then(() => 'timeout')]);
+    const stream = tasks.stream('chat', 'hi');
+    const pieces = [];
+    for await (const piece of stream) pieces.push(piece);
+    return [first, decode(paid.wait()), decode(await paid), pieces, stream.completion.text];
+  });
   assert.deepEqual(results, ['timeout', 'yes', 'yes', ['a', 'b'], 'ab']);
 });
 
 test('wait for a promise that is not scripted is stuck', async () => {
   await assert.rejects(
-    resultOf(new Node({ journal: true }), async () => tasks.promise('paid'), durable()),
+    resultOf(new Node(), async () => tasks.promise('paid')),
     Stuck,
   );
 });
@@ -141,7 +138,7 @@ test("failed fetch has the node's error as its cause, and an aborted one is not 
 });
 
 test('retry of a library does not continue a cancelled run, and a compensation is made', async () => {
-  const node = new Node({ journal: true });
+  const node = new Node();
   node.onFetch(`${URL}*`, 'ok');
   node.cancelAtWait(1);
   async function run() {
@@ -153,7 +150,7 @@ test('retry of a library does not continue a cancelled run, and a compensation i
       await fetch(`${URL}undo`);
     }
   }
-  await resultOf(node, run, durable());
+  await resultOf(node, run);
   assert.deepEqual(
     node.fetched.map(({ url }) => url.slice(URL.length)),
     ['order', 'undo'],
@@ -161,11 +158,11 @@ test('retry of a library does not continue a cancelled run, and a compensation i
 });
 
 test('cancellation that a program does not handle is no fault', async () => {
-  const node = new Node({ journal: true });
+  const node = new Node();
   node.onFetch(URL, 'ok');
   for (const run of [() => fetch(URL), () => (setInterval(() => {}, 5), sleep(DAY))]) {
     node.cancelAtWait(1);
-    await assert.rejects(resultOf(node, run, durable()), { kind: 'cancelled' });
+    await assert.rejects(resultOf(node, run), { kind: 'cancelled' });
   }
   assert.deepEqual(node.log, []);
 });

@@ -100,7 +100,7 @@ test('requests and messages share the limit of a reaction', () => {
 });
 
 test('uncaught call error fails the reaction, and its requests stand', () => {
-  const node = new Node();
+  const node = new Node({ journal: false });
   node.onAsk('stock', 'ok');
   const orders = () => {
     kv.set('order', ask('stock', 'reserve').text);
@@ -113,6 +113,27 @@ test('uncaught call error fails the reaction, and its requests stand', () => {
   );
   assert.deepEqual([askedOf(node), node.keys(), node.log], [['stock reserve', 'bank charge'], [], []]);
   assert.throws(() => node.redeliver(orders), /no message to repeat/);
+});
+
+test('message is durable unless it is a query', () => {
+  const delivered = [message(), message('', 'inform'), message('', 'query')];
+  assert.deepEqual(
+    delivered.map(({ delivery }) => delivery),
+    ['at-least-once', 'at-least-once', 'at-most-once'],
+  );
+});
+
+test('error of a run, or for a client, makes a dead letter', () => {
+  const fails = () => {
+    throw new Failed();
+  };
+  for (const { node, sender } of [
+    { node: new Node(), sender: 'acme/tester' },
+    { node: new Node({ journal: false }), sender: 'operator:admin' },
+  ]) {
+    assert.throws(() => node.deliver(fails, message('pen', 'request', { sender })), Failed);
+    assert.equal(node.redeliver((received) => received.reply('inform', received.text))[0].text, 'pen');
+  }
 });
 
 test('agent on another fake node keeps its changes, and cannot ask back', () => {

@@ -171,7 +171,7 @@ test('placeholder needs a grant, and the value a right too', () => {
   for (const read of [secret, secretPlaceholder]) assert.throws(() => inReaction(node, () => read('bank')), Denied);
 });
 
-test('a reaction makes 100 external calls, and a migration none', () => {
+test('a reaction makes 1,000 external calls, and a migration none', () => {
   const node = new Node();
   node.onFetch(API, '');
   const endless = () => {
@@ -179,5 +179,5 @@ test('a reaction makes 100 external calls, and a migration none', () => {
   };
   assert.throws(() => node.deliver(endless, message()), { kind: 'quota', reason: /external_calls/ });
   assert.throws(() => node.migrate({ handle() {}, stateFormat: 2, migrate: endless }, 1), { kind: 'denied' });
-  assert.equal(node.fetched.length, 100);
+  assert.equal(node.fetched.length, 1000);
 });

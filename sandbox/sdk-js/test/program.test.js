@@ -40,7 +40,7 @@ test('failed reaction leaves no keys and no messages', () => {
     kv.set('new', '1');
     kv.delete('old');
     send(received.reply('inform'));
-    kv.set('large', new Uint8Array((64 << 10) + 1));
+    kv.set('large', new Uint8Array((8 << 20) + 1));
   };
   assert.throws(() => node.deliver(fails, message()), Quota);
   assert.deepEqual([node.keys(), node.sent, node.log], [['old'], [], []]);
@@ -171,7 +171,7 @@ test('exception is logged with its causes', () => {
 });
 
 test('last write of each key counts towards the limit of a reaction', () => {
-  const node = new Node();
+  const node = new Node({ journal: false });
   const writes = (/** @type {Message} */ received) => {
     for (let n = 0; n < 40; n++) kv.set(`m${n % Number(received.text)}`, new Uint8Array(60000));
   };
@@ -182,7 +182,7 @@ test('last write of each key counts towards the limit of a reaction', () => {
 });
 
 test('too many calls fail the reaction even if the agent catches the error', () => {
-  const node = new Node();
+  const node = new Node({ journal: false });
   const reads = (/** @type {Message} */ received) => {
     log.info('reading');
     try {

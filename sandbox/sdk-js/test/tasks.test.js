@@ -14,7 +14,7 @@ const API = 'https://api.example.com';
 const DAY = 86_400_000;
 
 function scripted() {
-  const node = new Node({ journal: true, now: new Date(0) });
+  const node = new Node({ now: new Date(0) });
   node.onAsk('stock', '3');
   node.onFetch(API, 'page');
   node.onPrompt('chat', 'a b');
@@ -86,7 +86,7 @@ test('cancellation fails open tasks of one run, and later calls are made', () =>
   }, node);
   run(() => tasks.all(tasks.sleep(1), tasks.sleep(2)), node);
   assert.ok(!tasks.isCancelled(new CallError('agent-error', 'cancelled: by another')));
-  assert.throws(() => new Node().cancelAtWait(1), /journal: true/);
+  assert.throws(() => new Node({ journal: false }).cancelAtWait(1), /with a journal/);
 });
 
 test('cancelled task fails and frees its place', () =>
@@ -106,9 +106,10 @@ test('task belongs to its reaction', () => {
 
 test('promises, long sleeps and durable requests need a run', () => {
   for (const start of [() => tasks.promise('paid'), () => tasks.sleep(60_001), () => tasks.ask('stock')]) {
-    assert.throws(() => run(() => void start(), new Node()), /needs a run/);
+    assert.throws(() => run(() => void start(), new Node({ journal: false })), /needs a run/);
   }
-  assert.throws(() => scripted().deliver(() => void tasks.promise('paid'), message()), /needs a run/);
+  const once = message('', 'request', { delivery: 'at-most-once' });
+  assert.throws(() => scripted().deliver(() => void tasks.promise('paid'), once), /needs a run/);
 });
 
 test('journal raises the limits', () =>

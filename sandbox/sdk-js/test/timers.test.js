@@ -91,7 +91,7 @@ test('wrong timers are refused', () => {
     [() => after(1, 'a\n'), Invalid],
     [() => after(1, 'a', '', { contentType: 'text' }), Invalid],
     [() => at(new Date('9999-12-30T22:00:00.001Z'), 'a'), /before 30 December 9999, 22:00 UTC/],
-    [() => after(1, 'a', new Uint8Array((64 << 10) + 1)), Quota],
+    [() => after(1, 'a', new Uint8Array((8 << 20) + 1)), Quota],
     [() => after(-1, 'a'), RangeError],
     [() => at(new Date('never'), 'a'), RangeError],
     [() => at(/** @type {any} */ ('2030-01-01'), 'a'), TypeError],
@@ -109,7 +109,7 @@ test('only the node names a timer or a schedule', () => {
 });
 
 test('timers count towards the writes of a reaction', () => {
-  const content = new Uint8Array(60_000);
+  const content = new Uint8Array(960_000);
   nodeAfter(() => {
     for (let n = 0; n < 17; n++) after(1, 'a', content);
     assert.throws(() => after(1, 'a', content), /`kv_write_bytes`/);
@@ -126,13 +126,14 @@ test('error for a timer, a schedule or a durable publication makes a dead letter
   const fails = () => {
     throw new Failed();
   };
-  const node = nodeAfter(() => after(1, 'a'));
+  const node = new Node({ journal: false });
+  node.deliver(() => after(1, 'a'), message());
   assert.throws(() => node.advance(1, fails), Failed);
   assert.deepEqual([node.timers, node.redeliver(reports)[0].text], [[], 'a']);
-  for (const received of [schedule('nightly'), publication('news', '', { delivery: 'at-least-once' })]) {
+  for (const received of [schedule('nightly'), publication('news')]) {
     assert.throws(() => node.deliver(fails, received), Failed);
     assert.equal(node.redeliver(reports).length, 1);
   }
-  assert.throws(() => node.deliver(fails, publication('news')), Failed);
+  assert.throws(() => node.deliver(fails, publication('news', '', { delivery: 'at-most-once' })), Failed);
   assert.throws(() => node.redeliver(reports), /no message to repeat/);
 });

@@ -67,7 +67,7 @@ def test_tasks_are_awaited_and_a_timeout_cancels_one():
         stream = tasks.stream("chat", "hi")
         return await paid, late.is_done, [piece async for piece in stream], stream.completion.text
 
-    node = Node(journal=True)
+    node = Node()
     node.on_promise("paid", "yes", after=DAY)
     node.on_prompt("chat", completion("a b"))
     paid, is_done, pieces, text = result_of(node, run, durable())
@@ -79,11 +79,12 @@ def test_long_timer_needs_a_run_only_if_nothing_else_can_end_the_wait():
         async with asyncio.timeout(DAY):
             return (await tasks.ask("stock")).text
 
-    node = Node(journal=True)
+    node = Node()
     node.on_ask("stock", "pen")
-    assert result_of(node, ask) == "pen"
+    once = message(delivery="at-most-once")
+    assert result_of(node, ask, once) == "pen"
     with pytest.raises(CallError, match="needs a run"):
-        result_of(node, lambda: asyncio.sleep(DAY))
+        result_of(node, lambda: asyncio.sleep(DAY), once)
     assert result_of(node, lambda: asyncio.sleep(DAY, "awake"), durable()) == "awake"
 
 
@@ -103,7 +104,7 @@ def test_wait_that_nothing_can_end_fails():
     with pytest.raises(RuntimeError, match="nothing can complete"):
         result_of(Node(), lambda: asyncio.Event().wait())
     with pytest.raises(Stuck):
-        result_of(Node(journal=True), lambda: tasks.promise("paid"), durable())
+        result_of(Node(), lambda: tasks.promise("paid"), durable())
 
 
 def test_cancelled_run_ends_a_sleep_and_can_compensate():
@@ -113,7 +114,7 @@ def test_cancelled_run_ends_a_sleep_and_can_compensate():
         finally:
             await tasks.ask("stock", "release")
 
-    node = Node(journal=True)
+    node = Node()
     node.on_ask("stock", "ok")
     node.cancel_at_wait(1)
     with pytest.raises(CallError, match="cancelled: the run"):
@@ -130,7 +131,7 @@ def test_retry_of_a_library_does_not_continue_a_cancelled_run_and_a_compensation
         tasks.begin_compensation()
         assert urllib.request.urlopen(URL + "undo").read() == b"ok"
 
-    node = Node(journal=True)
+    node = Node()
     node.on_fetch(URL + "*", "ok")
     node.cancel_at_wait(1)
     node.deliver(handle, durable())

@@ -61,9 +61,9 @@ def test_options_and_whole_messages_are_asked_with_their_fields() -> None:
     node = Node()
     node.on_ask("stock", lambda request: f"{request.performative} {request.content_type} {request.delivery}")
     query = Outgoing("query", "stock", reply_within=5)
-    assert result_of(node, lambda: ask(query)) == "inform query text/plain at-most-once"
-    result = result_of(node, lambda: ask("stock", content_type="a/b", delivery="at-least-once", reply_within=2))
-    assert result == "inform request a/b at-least-once"
+    assert result_of(node, lambda: ask(query)) == "inform query text/plain at-least-once"
+    result = result_of(node, lambda: ask("stock", content_type="a/b", delivery="at-most-once", reply_within=2))
+    assert result == "inform request a/b at-most-once"
     assert [request.reply_by for request in node.asked] == [5000, 2000]
     with pytest.raises(TypeError, match="only an `Outgoing`"):
         result_of(node, lambda: ask(query, reply_within=1))
@@ -114,13 +114,28 @@ def test_uncaught_call_error_fails_the_reaction_and_its_requests_stand() -> None
         kv.set("order", ask("stock", "reserve").text)
         ask("bank", "charge")
 
-    node = Node()
+    node = Node(journal=False)
     node.on_ask("stock", "ok")
     with pytest.raises(caxton.Failed, match=r"^unknown-receiver: unknown agent `acme/bank`$"):
         node.deliver(orders, durable())
     assert (asked_of(node), node.keys(), node.log) == (["stock reserve", "bank charge"], [], [])
     with pytest.raises(RuntimeError, match="no message to repeat"):
         node.redeliver(orders)
+
+
+def test_message_is_durable_unless_it_is_a_query() -> None:
+    deliveries = [message(performative=act).delivery for act in ("request", "inform", "query")]
+    assert deliveries == ["at-least-once", "at-least-once", "at-most-once"]
+
+
+def test_error_of_a_run_or_for_a_client_makes_a_dead_letter() -> None:
+    def fails(_: Message) -> None:
+        raise caxton.Failed
+
+    for node, sender in ((Node(), "acme/tester"), (Node(journal=False), "operator:admin")):
+        with pytest.raises(caxton.Failed):
+            node.deliver(fails, message("pen", sender=sender))
+        assert node.redeliver(lambda received: received.reply("inform", received.text))[0].text == "pen"
 
 
 def test_agent_on_another_fake_node_keeps_its_changes_and_cannot_ask_back() -> None:

@@ -190,7 +190,7 @@ def test_placeholder_needs_a_grant_and_the_value_a_right_too() -> None:
         in_reaction(node, lambda: secret_placeholder("bank"))
 
 
-def test_a_reaction_makes_100_external_calls_and_a_migration_none() -> None:
+def test_a_reaction_makes_1000_external_calls_and_a_migration_none() -> None:
     class Endless:
         state_format = 2
 
@@ -207,4 +207,4 @@ def test_a_reaction_makes_100_external_calls_and_a_migration_none() -> None:
         node.deliver(Endless, message())
     with pytest.raises(FetchError, match=r"^denied"):
         node.migrate(Endless, 1)
-    assert len(node.fetched) == 100
+    assert len(node.fetched) == 1000

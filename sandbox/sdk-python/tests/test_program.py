@@ -45,7 +45,7 @@ def test_failed_reaction_leaves_no_keys_and_no_messages() -> None:
         kv.set("new", "1")
         kv.delete("old")
         caxton.send(received.reply("inform"))
-        kv.set("large", bytes((64 << 10) + 1))
+        kv.set("large", bytes((8 << 20) + 1))
 
     node = Node()
     node.kv["old"] = b"0"
@@ -192,7 +192,7 @@ def test_last_write_of_each_key_counts_towards_the_limit_of_a_reaction() -> None
         for number in range(40):
             kv.set(f"m{number % int(received.text)}", bytes(60_000))
 
-    node = Node()
+    node = Node(journal=False)
     with pytest.raises(caxton.Quota, match="limit `kv_write_bytes` exceeded: 1080044, allowed are 1048576"):
         node.deliver(writes, message("18"))
     node.deliver(writes, message("17"))
@@ -207,7 +207,7 @@ def test_too_many_calls_fail_the_reaction_even_if_the_agent_catches_the_error() 
                 kv.get("k")
         return received.reply("inform")
 
-    node = Node()
+    node = Node(journal=False)
     with pytest.raises(caxton.Quota, match="limit `host_calls` exceeded: 10001, allowed are 10000"):
         node.deliver(reads, message("10500"))
     assert len(node.deliver(reads, message("10000"))) == 1

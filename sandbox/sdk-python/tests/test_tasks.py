@@ -40,7 +40,7 @@ def run(node: Node, program: Callable[[], T], delivery: str = "at-least-once") -
 
 @pytest.fixture
 def node() -> Node:
-    node = Node(journal=True)
+    node = Node()
     node.on_ask("stock", "3")
     node.on_fetch(API, "page")
     node.on_prompt("chat", "hello")
@@ -121,8 +121,8 @@ def test_cancellation_fails_open_tasks_of_one_run_and_later_calls_are_made(node:
     node.cancel_at_wait(2)
     assert [run(node, program), run(node, program)] == ["33", "expired"]
     assert not tasks.is_cancelled(CallError("agent-error", "cancelled: by another"))
-    with pytest.raises(ValueError, match="journal=True"):
-        Node().cancel_at_wait(1)
+    with pytest.raises(ValueError, match="with a journal"):
+        Node(journal=False).cancel_at_wait(1)
 
 
 def test_cancelled_task_fails_and_frees_its_place(node: Node) -> None:
@@ -146,7 +146,7 @@ def test_task_belongs_to_its_reaction(node: Node) -> None:
 def test_promises_long_sleeps_and_durable_requests_need_a_run(node: Node) -> None:
     for start in (lambda: tasks.promise("paid"), lambda: tasks.sleep(61), lambda: tasks.ask("stock")):
         with pytest.raises(CallError, match="needs a run"):
-            run(Node(), start)
+            run(Node(journal=False), start)
     with pytest.raises(CallError, match="needs a run"):
         run(node, lambda: tasks.promise("paid"), "at-most-once")
 

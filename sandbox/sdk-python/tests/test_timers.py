@@ -105,7 +105,7 @@ def test_timers_are_listed_beyond_one_page_up_to_their_limit() -> None:
         (lambda _: after(1, "a\n"), Invalid),
         (lambda _: after(1, "a", content_type="text"), Invalid),
         (lambda _: at(datetime(9999, 12, 30, 22, 0, 0, 1000, UTC), "a"), Invalid),
-        (lambda _: after(1, "a", bytes((64 << 10) + 1)), Quota),
+        (lambda _: after(1, "a", bytes((8 << 20) + 1)), Quota),
         (lambda _: after(-1, "a"), ValueError),
         (lambda _: at(datetime(2030, 1, 1), "a"), ValueError),
         (lambda _: at("2030-01-01", "a"), TypeError),
@@ -133,7 +133,7 @@ def test_only_the_node_names_a_timer_or_a_schedule() -> None:
 def test_timers_count_towards_the_writes_of_a_reaction() -> None:
     def sets(received: Message) -> None:
         for _ in range(int(received.text)):
-            after(1, "a", bytes(60_000))
+            after(1, "a", bytes(960_000))
 
     Node().deliver(sets, message("17"))
     with pytest.raises(Quota, match="`kv_write_bytes`"):
@@ -151,16 +151,16 @@ def test_error_for_a_timer_a_schedule_or_a_durable_publication_makes_a_dead_lett
     def fails(_: Message) -> None:
         raise Failed
 
-    node = Node()
+    node = Node(journal=False)
     node.deliver(lambda _: after(1, "a"), message())
     with pytest.raises(Failed):
         node.advance(1, fails)
     assert (node.timers, node.redeliver(reports)[0].text) == ([], "a")
-    for received in (schedule("nightly"), publication("news", delivery="at-least-once")):
+    for received in (schedule("nightly"), publication("news")):
         with pytest.raises(Failed):
             node.deliver(fails, received)
         assert len(node.redeliver(reports)) == 1
     with pytest.raises(Failed):
-        node.deliver(fails, publication("news"))
+        node.deliver(fails, publication("news", delivery="at-most-once"))
     with pytest.raises(RuntimeError, match="no message to repeat"):
         node.redeliver(reports)

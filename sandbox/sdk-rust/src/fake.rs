@@ -119,8 +119,8 @@ impl Node {
         self.state.borrow_mut().conversations.declared.push(known);
     }
 
-    /// As `journal = true`: raises the default limits, and makes each durable message a run. The fake node stores no
-    /// results of HTTP requests, models and tools.
+    /// The default is `true`, as on a node. Without a journal the limits are lower, and no message is a run. The fake
+    /// node stores no results of HTTP requests, models and tools.
     pub fn set_journal(&self, has_journal: bool) {
         self.state.borrow_mut().limits.has_journal = has_journal;
     }
@@ -152,7 +152,6 @@ impl Node {
             sender: "node".to_owned(),
             conversation_id: crate::sub_conversation(&id, name),
             reply_with: Some([labels::SCHEDULE, name].concat()),
-            delivery: Delivery::AtLeastOnce,
             ..message(&id, Performative::Inform, time)
         }
     }
@@ -425,7 +424,7 @@ impl State {
     }
 }
 
-/// A message as a node delivers it, from `acme/tester` to `acme/agent`.
+/// A message as a node delivers it, from `acme/tester` to `acme/agent`. It is durable, unless it is a `query`.
 #[must_use]
 pub fn message(id: &str, performative: Performative, content: impl Into<Vec<u8>>) -> Message {
     Message {
@@ -440,7 +439,10 @@ pub fn message(id: &str, performative: Performative, content: impl Into<Vec<u8>>
         reply_by: None,
         content_type: "text/plain".to_owned(),
         content: content.into(),
-        delivery: Delivery::AtMostOnce,
+        delivery: match performative {
+            Performative::Query => Delivery::AtMostOnce,
+            _ => Delivery::AtLeastOnce,
+        },
     }
 }
 

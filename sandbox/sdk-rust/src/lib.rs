@@ -395,7 +395,7 @@ mod tests {
         impl Agent for Failing {
             fn handle(&mut self, _: Message, ctx: &mut Context) -> Result<Vec<Outgoing>, Error> {
                 ctx.kv().set("k", "v")?;
-                ctx.kv().set("k", vec![0; (64 << 10) + 1])?;
+                ctx.kv().set("k", vec![0; (8 << 20) + 1])?;
                 Ok(vec![])
             }
         }

@@ -14,9 +14,10 @@ use crate::tender::Label;
 const A: &str = "acme/counter-a";
 const B: &str = "acme/counter-b";
 
-/// A node with two counters.
+/// A node with two counters, and with the lower limits of a deployment without a journal.
 fn node() -> fake::Node {
     let node = fake::Node::default();
+    node.set_journal(false);
     node.offer(SERVICE, &[A, B]);
     node
 }

@@ -303,7 +303,7 @@ def _all_pages(page_after: Callable[[T | None], list[T]]) -> list[T]:
 
 
 class Kv:
-    """Durable keys, by default of up to 256 bytes with values of up to 64 KiB. Reads see the writes of the same
+    """Durable keys, by default of up to 256 bytes with values of up to 8 MiB. Reads see the writes of the same
     reaction."""
 
     def get(self, key: str) -> bytes | None:

@@ -19,7 +19,7 @@ const LABEL_BYTES_MAX: usize = 128;
 const CONTENT_TYPE_BYTES_MAX: usize = 127;
 
 /// What the agent may send and write, as far as that depends on what it received and on its earlier calls.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Limits {
     /// Ids, labels and addresses that the agent received. It may send them back in whatever form a test gave them.
     received: BTreeSet<String>,
@@ -28,6 +28,17 @@ pub(super) struct Limits {
     received_bytes_max: usize,
     pub(super) has_journal: bool,
     reaction: Usage,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self {
+            received: BTreeSet::new(),
+            received_bytes_max: 0,
+            has_journal: true,
+            reaction: Usage::default(),
+        }
+    }
 }
 
 /// What the running reaction has used.

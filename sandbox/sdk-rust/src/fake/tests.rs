@@ -152,8 +152,16 @@ fn clock_randomness_and_environment_are_those_of_the_test() {
 }
 
 #[test]
+fn message_is_durable_unless_it_is_a_query() {
+    let delivery = |performative| message("m", performative, "").delivery;
+    assert_eq!(delivery(Performative::Request), Delivery::AtLeastOnce);
+    assert_eq!(delivery(Performative::Query), Delivery::AtMostOnce);
+}
+
+#[test]
 fn last_write_of_each_key_counts_towards_the_limit_of_a_reaction() {
     let node = Node::default();
+    node.set_journal(false);
     let writes = |keys: usize| {
         react_to(&node, message("m", Performative::Request, ""), |_, ctx| {
             for n in 0..40 {
@@ -171,6 +179,7 @@ fn last_write_of_each_key_counts_towards_the_limit_of_a_reaction() {
 #[test]
 fn too_many_calls_fail_the_reaction_even_if_the_agent_ignores_the_error() {
     let node = Node::default();
+    node.set_journal(false);
     let reads = |calls: usize| {
         let request = message("m", Performative::Request, "");
         react_to(&node, request, |message, ctx| {

@@ -4,7 +4,6 @@ use super::*;
 
 fn node() -> Node {
     let node = Node::default();
-    node.set_journal(true);
     node.on_ask("echo", |request| {
         Ok(request.reply(Performative::Inform, request.content.clone()))
     });

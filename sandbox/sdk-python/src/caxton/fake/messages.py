@@ -24,9 +24,11 @@ def message(
     in_reply_to: str | None = None,
     reply_by: int | None = None,
     content_type: str = "text/plain",
-    delivery: Delivery | str = Delivery.AT_MOST_ONCE,
+    delivery: Delivery | str | None = None,
 ) -> Message:
-    """A message as a node delivers it."""
+    """A message as a node delivers it: durable, unless it is a `query` or has another `delivery`."""
+    if delivery is None:
+        delivery = Delivery.AT_MOST_ONCE if performative == Performative.QUERY else Delivery.AT_LEAST_ONCE
     return Message(
         id=id or new_id(),
         performative=Performative(performative),
@@ -52,7 +54,6 @@ def schedule(name: str, time: datetime | None = None) -> Message:
         sender="node",
         conversation_id=sub_conversation(name, text),
         reply_with=SCHEDULE_MARK + name,
-        delivery=Delivery.AT_LEAST_ONCE,
     )
 
 
@@ -62,7 +63,7 @@ def publication(
     *,
     sender: str = "acme/tester",
     content_type: str = "text/plain",
-    delivery: Delivery | str = Delivery.AT_MOST_ONCE,
+    delivery: Delivery | str = Delivery.AT_LEAST_ONCE,
 ) -> Message:
     """A subscriber's copy of a publication."""
     check_topic(topic)

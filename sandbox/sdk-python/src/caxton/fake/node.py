@@ -58,7 +58,7 @@ class Node(Outside):
     `services` are the agents that `find` returns, `environment` the agent's only variables, `protocols` the protocols
     that the agent declares, `topics` the topics of its deployment, and `now` the start of the clock for timers, by
     default the present. `rule` may raise `Denied` for a call about authority. `Outside` has the methods for HTTP,
-    secrets, tools and models. `journal` raises the default limits, and makes the handling of a durable message a run.
+    secrets, tools and models. With `journal=False` the limits are lower, and no message is a run.
     """
 
     def __init__(
@@ -70,7 +70,7 @@ class Node(Outside):
         topics: Iterable[str] = (),
         now: datetime | None = None,
         rule: Rule | None = None,
-        journal: bool = False,
+        journal: bool = True,
     ) -> None:
         super().__init__()
         self.services = {service: sorted(agents) for service, agents in (services or {}).items()}
@@ -153,7 +153,7 @@ class Node(Outside):
         """Cancels the next run at this wait for a task, counted from 1. `all` waits once for each task, and blocking
         calls do not count."""
         if not self._has_journal or number < 1:
-            raise ValueError("expected a number from 1, on a `Node(journal=True)`")
+            raise ValueError("expected a number from 1, on a node with a journal")
         self._cancelled_wait = number
 
     def deliver(self, program: Program, received: Message, *, delegated: bool = False) -> list[Outgoing]:
@@ -187,10 +187,12 @@ class Node(Outside):
         try:
             reaction.run(program)
         except (Exception, SystemExit) as exception:
-            # A node retries a durable message after a fault. Otherwise it answers, or makes a dead letter.
+            # A node retries a durable message after a fault. After an error it is a dead letter, unless it is no run
+            # and an agent receives that error.
             is_durable = received.delivery == Delivery.AT_LEAST_ONCE
             is_retried = is_durable and not isinstance(exception, Error)
-            if is_retried or (is_durable and _is_one_way(received)):
+            is_dead_letter = is_durable and (self._has_journal or not _is_answered_to_agent(received))
+            if is_retried or is_dead_letter:
                 self._failed.append(attempt)
             if not is_retried:
                 actor.conversations.end(received.conversation_id, received.sender)
@@ -299,9 +301,9 @@ class Node(Outside):
         return True
 
 
-def _is_one_way(message: Message) -> bool:
-    """Whether no sender receives an error of the reaction."""
-    return bool(message.timer or message.schedule or message.topic)
+def _is_answered_to_agent(message: Message) -> bool:
+    """Whether an agent receives an error of the reaction."""
+    return not (message.sender.startswith("operator:") or message.timer or message.schedule or message.topic)
 
 
 def _is_publication(message: Outgoing) -> bool:

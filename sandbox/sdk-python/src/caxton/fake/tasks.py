@@ -21,7 +21,7 @@ _EXTERNAL_MAX = 16
 
 _INTERNAL = ("ask", "sleep", "promise")
 _PROMISE_NAME = re.compile(r"[A-Za-z0-9_-]{1,64}")
-_RUN = 'a run: `Node(journal=True)` and a message with `delivery="at-least-once"`'
+_RUN = "a run: a durable message, on a node with a journal"
 
 
 class Stuck(AssertionError):

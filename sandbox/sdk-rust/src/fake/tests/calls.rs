@@ -1,9 +1,9 @@
 use super::*;
 use crate::CallError;
 
-fn durable() -> Message {
+fn at_most_once() -> Message {
     Message {
-        delivery: Delivery::AtLeastOnce,
+        delivery: Delivery::AtMostOnce,
         ..request()
     }
 }
@@ -31,7 +31,7 @@ fn responder_receives_the_stamped_request_and_its_refusal_is_a_reply() {
         assert_eq!(request.delivery, Delivery::AtLeastOnce);
         Ok(request.reply(Performative::Refuse, request.content.clone()))
     });
-    let sent = react_to(&node, durable(), |_, ctx| {
+    let sent = react_to(&node, request(), |_, ctx| {
         let reply = ctx.ask("stock", "book")?;
         assert_eq!((&*reply.sender, &*reply.text()), ("acme/stock", "book"));
         assert_eq!(reply.performative, Performative::Refuse);
@@ -92,10 +92,10 @@ fn repeated_reaction_gets_the_stored_replies_to_durable_requests_only() {
             Ok(vec![])
         }
     });
-    assert_eq!(node.deliver(&mut agent, durable()), failure());
+    assert_eq!(node.deliver(&mut agent, request()), failure());
     assert_eq!(node.redeliver(&mut agent), Ok(vec![]));
     // The commit has dropped the stored reply.
-    assert_eq!(node.deliver(&mut agent, durable()), Ok(vec![]));
+    assert_eq!(node.deliver(&mut agent, request()), Ok(vec![]));
     assert_eq!(replies, [b"12", b"32", b"45"]);
 }
 
@@ -104,7 +104,7 @@ fn replies_are_not_stored_for_a_message_that_is_not_durable() {
     let node = with_stock();
     let ask = || Outgoing::new(Performative::Request, "stock", "").delivery(Delivery::AtLeastOnce);
     for _ in 0..2 {
-        let sent = react_to(&node, request(), |_, ctx| {
+        let sent = react_to(&node, at_most_once(), |_, ctx| {
             ctx.ask_with(ask())?;
             failure()
         });
@@ -117,7 +117,7 @@ fn replies_are_not_stored_for_a_message_that_is_not_durable() {
 fn other_or_fewer_calls_diverge_even_if_the_agent_ignores_the_error() {
     let node = with_stock();
     let first = || Outgoing::new(Performative::Request, "stock", "book");
-    let failed = react_to(&node, durable(), |_, ctx| {
+    let failed = react_to(&node, request(), |_, ctx| {
         ctx.ask_with(first())?;
         failure()
     });
@@ -181,7 +181,7 @@ fn refusal_or_timeout_is_stored_only_with_a_later_call() {
             failure()
         });
         node.on_ask("bank", move |_| Err(CallError::new(kind, "")));
-        assert_eq!(node.deliver(&mut agent, durable()), failure());
+        assert_eq!(node.deliver(&mut agent, request()), failure());
         node.on_ask("bank", |asked| Ok(asked.reply(Performative::Inform, "")));
         assert_eq!(node.redeliver(&mut agent), failure());
         assert_eq!(errors, 1 + usize::from(is_stored), "{kind}");

@@ -9,7 +9,6 @@ const URL: &str = "https://shop.example.com/";
 
 fn node() -> Node {
     let node = Node::default();
-    node.set_journal(true);
     node.set_now(0);
     node.set_response(URL, Response::new(200, "a\nb"));
     node.on_ask("echo", |request| {
@@ -24,11 +23,7 @@ fn node() -> Node {
 
 /// Delivers a durable message, and returns the clock's days at its end.
 fn run(node: &Node, does: impl Fn(&Context) -> Result<(), Error>) -> u64 {
-    let durable = Message {
-        delivery: Delivery::AtLeastOnce,
-        ..request()
-    };
-    react_to(node, durable, |_, ctx| does(ctx).map(|()| vec![])).unwrap();
+    react_to(node, request(), |_, ctx| does(ctx).map(|()| vec![])).unwrap();
     node.now_ms() / 86_400_000
 }
 

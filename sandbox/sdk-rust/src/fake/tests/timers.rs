@@ -93,6 +93,7 @@ fn all_pages_are_listed_up_to_the_limit() {
 #[test]
 fn malformed_or_large_timer_is_refused() {
     let node = Node::default();
+    node.set_journal(false);
     let set = |name: &str, delay, bytes| run(&node, |ctx| ctx.after(delay, name, vec![0; bytes]));
     for name in ["", "a\n", &"a".repeat(101)] {
         assert!(matches!(set(name, SECOND, 0), Err(Error::Invalid(_))));
