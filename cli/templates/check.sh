@@ -70,8 +70,8 @@ test_project() {
     esac
 }
 
-# ask NAME TEXT: the answer of an agent.
-ask() { caxton message send --quiet --to "$1" --content "$2" --wait --timeout 60s; }
+# ask NAME TEXT [OPTION...]: the answer of an agent.
+ask() { caxton message send --quiet --to "$1" --content "$2" --wait --timeout 60s "${@:3}"; }
 
 # With `--grant`, because the second program imports more than the first.
 deploy() {
@@ -138,7 +138,8 @@ check_node() {
     ((off >= -1 && off <= 60)) || fail "the clock is $off s slow"
     [[ $(ask "$name" variable) == hello ]] || fail "the environment variable is missing"
     [[ $(ask "$name" book) == 12 ]] || fail "no price"
-    if ask "$name" pen >/dev/null; then fail "the agent answered although it failed"; fi
+    # A durable message would be tried four times, and log its failure each time.
+    if ask "$name" pen --delivery at-most-once >/dev/null; then fail "the agent answered although it failed"; fi
     caxton agent logs "$name" >"$home/$name.log"
     for text in "${@:2}"; do
         grep -qF "$text" "$home/$name.log" || { cat "$home/$name.log" >&2; fail "the log does not contain: $text"; }

@@ -63,7 +63,7 @@ fn bad_request_or_incomplete_answer_stores_nothing() {
     let mut cut = Completion::new("a");
     cut.stop_reason = "length".to_owned();
     node.set_completions("default", [cut, Completion::new("")]);
-    for text in [" ", &"a".repeat(65 << 10), "a", "b"] {
+    for text in [" ", &"a".repeat((8 << 20) + 1), "a", "b"] {
         send(&node, "alice", Request, text).unwrap_err();
     }
     assert_eq!(node.prompted().len(), 2);
