@@ -47,6 +47,7 @@ pub mod recent;
 mod request;
 pub mod right;
 pub mod scope;
+pub mod settings;
 pub mod shared;
 mod short_rights;
 pub mod signed_message;

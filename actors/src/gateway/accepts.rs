@@ -80,28 +80,6 @@ impl Terms {
     }
 }
 
-impl Accepts {
-    /// The terms as text; `None` if everything is accepted.
-    #[must_use]
-    pub fn public_text(&self) -> Option<String> {
-        let mut parts = Vec::new();
-        if !self.senders.is_empty() {
-            parts.push(format!("from {}", self.senders.join(", ")));
-        }
-        if !self.performatives.is_empty() {
-            let words: Vec<&str> = self.performatives.iter().map(|act| act.as_str()).collect();
-            parts.push(words.join(", "));
-        }
-        if let Some((count, seconds)) = self.rate {
-            parts.push(format!("{count} per {seconds} s from each sender"));
-        }
-        if self.signed {
-            parts.push("operators must sign".to_owned());
-        }
-        (!parts.is_empty()).then(|| parts.join("; "))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -11,7 +11,7 @@ use caxton_actors::{
     canary::Sample,
     envelope::Envelope,
     gateway::AgentPort,
-    ports::{Accepts, AgentRecord, DeadLetter, Desired, Version},
+    ports::{AgentRecord, DeadLetter, Desired, Version},
     registry,
     shards::EntitySummary,
     supervision::ChildState,
@@ -302,42 +302,8 @@ pub(super) fn whole_agent(app: &App, record: &AgentRecord) -> types::Agent {
         outdated_shards: entities
             .map(|all| all.outdated)
             .filter(|shards| *shards > 0),
-        settings: record.current_version().map(settings),
+        settings: (record.current_version()).map(|version| version.settings().into()),
         ..agent(app, record)
-    }
-}
-
-/// The settings of a version.
-pub(super) fn settings(version: &Version) -> types::AgentSettings {
-    types::AgentSettings {
-        limits: version.limits.clone(),
-        protocols: words(&version.protocols),
-        services: words(&version.services),
-        rights: version.rights.clone(),
-        accepts: Some(accepts(&version.accepts))
-            .filter(|accepts| *accepts != types::Accepts::default()),
-        environment: version.environment.clone(),
-        schedules: (version.triggers.schedules.iter())
-            .map(|(name, schedule)| {
-                let (cron, time_zone) = (schedule.cron.clone(), schedule.time_zone.clone());
-                (name.to_string(), types::Schedule { cron, time_zone })
-            })
-            .collect(),
-        topics: words(&version.triggers.topics),
-        entities: version.entities.map(Into::into),
-        idle_after_ms: version.idle_after_ms.unwrap_or(0),
-        description: version.card.description.clone(),
-        input_schema: version.card.input_schema.clone(),
-    }
-}
-
-fn accepts(accepts: &Accepts) -> types::Accepts {
-    let rate = accepts.rate.as_ref();
-    types::Accepts {
-        senders: accepts.senders.clone(),
-        performatives: words(&accepts.performatives),
-        rate: rate.map(|(count, seconds)| format!("{count}/{seconds}")),
-        signed: accepts.signed,
     }
 }
 
@@ -412,6 +378,8 @@ pub(super) fn dead_letter(letter: &DeadLetter) -> types::DeadLetter {
 
 #[cfg(test)]
 mod tests {
+    use caxton_capabilities::settings::Restrictions;
+
     use super::*;
     use crate::token_rights;
 
@@ -424,7 +392,8 @@ mod tests {
             signed: true,
         };
         let deployed = token_rights::accepts(Some(asked.clone())).unwrap();
-        assert_eq!(accepts(&deployed), asked);
+        let shown = types::AcceptsChange::from(Restrictions::from(&deployed));
+        assert_eq!(shown, asked.into());
     }
 
     #[test]

@@ -30,7 +30,7 @@ pub(super) fn merged(
         let current = number;
         return Err(RegistryError::from(PlanError::VersionMismatch { current, wanted }).into());
     }
-    let kept = |version| Deployment::of_settings(convert::settings(version), &agent.tenant);
+    let kept = |version: &Version| Deployment::of_settings(version.settings(), &agent.tenant);
     let merged = current.map(kept).unwrap_or_default().merge(body);
     Ok(Deployment {
         if_version: Some(number),
@@ -61,11 +61,13 @@ pub(super) async fn refuse_widened(
         limits: node.wasm.effective_limits(&new.limits),
         imports: node.wasm.program(new.program).await?.imports().to_vec(),
     };
-    let more = new.widens(&current, agent);
+    let more = new.widens(&current);
     if more.is_empty() {
         return Ok(());
     }
-    let detail = "this version has more rights or accepts more messages than the current one: permit that with --grant, or `grant` in the body of a request";
+    let detail = format!(
+        "this version of `{agent}` has more rights or accepts more messages than the current one: permit that with --grant, or `grant` in the body of a request"
+    );
     let findings = more.iter().map(|one| format!("+ {one}")).collect();
     Err(Failure::new(codes::CONFLICT, detail)
         .reason(Reason::NeedsGrant)

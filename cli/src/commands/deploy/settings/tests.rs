@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use caxton_api::types::{Accepts, AgentSettings};
+use caxton_api::types::Accepts;
 
 use super::*;
 
@@ -34,34 +34,29 @@ fn last_word_of_a_schedule_is_its_zone_unless_it_is_a_weekday() {
     assert_eq!(schedule("30 2 * * *").unwrap_err().exit, Exit::Usage);
 }
 
-fn current() -> AgentSettings {
-    AgentSettings {
-        description: None,
-        input_schema: None,
+fn current() -> Deployment {
+    Deployment {
         limits: BTreeMap::from([("cpu".to_owned(), 2_000), ("wall".to_owned(), 9_000)]),
-        protocols: words("request"),
-        services: words("money"),
-        rights: vec!["send acme/*".to_owned(), "send other/*".to_owned()],
-        accepts: Some(Accepts {
-            senders: words("acme/*"),
-            signed: true,
-            ..Accepts::default()
+        protocols: Some(words("request")),
+        services: Some(words("money")),
+        rights: Some(vec!["send acme/*".to_owned(), "send other/*".to_owned()]),
+        accepts: Some(AcceptsChange {
+            senders: Some(words("acme/*")),
+            signed: Some(true),
+            ..AcceptsChange::default()
         }),
-        environment: BTreeMap::from([
+        environment: Some(BTreeMap::from([
             ("REGION".to_owned(), "eu".to_owned()),
             ("LEVEL".to_owned(), "low".to_owned()),
-        ]),
-        schedules: BTreeMap::new(),
-        topics: Vec::new(),
-        entities: None,
-        idle_after_ms: 9,
+        ])),
+        idle_after_ms: Some(9),
+        ..Deployment::default()
     }
 }
 
 /// The current settings with the changes of the flags.
 fn applied(overrides: &Overrides) -> Result<Deployment, CliError> {
-    let kept = Deployment::of_settings(current(), &"acme".parse().unwrap());
-    overrides.with_entity_settings(merge(kept, overrides.patch()?)?)
+    overrides.with_entity_settings(merge(current(), overrides.patch()?)?)
 }
 
 #[test]

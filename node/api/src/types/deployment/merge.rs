@@ -1,45 +1,23 @@
-//! Applies the settings that a deployment names to those of a version or a project. Pure.
+//! The bodies of the API as encodings of [`Settings`], which has the rules. Pure.
 
-use caxton_capabilities::{JOURNAL_BYTES, TenantId};
+use std::collections::BTreeMap;
 
-use super::{AcceptsChange, AgentSettings, Deployment, EntitySettings};
+use caxton_capabilities::{
+    JOURNAL_BYTES, TenantId,
+    settings::{Entities, Restrictions, Settings},
+};
+
+use super::{AcceptsChange, AgentSettings, Deployment, EntitySettings, Schedule};
 
 const JOURNAL_LIMIT: &str = "journal_bytes";
 
 impl Deployment {
     /// The deployment that names all settings of a version in `tenant`, and no program.
     #[must_use]
-    pub fn of_settings(settings: AgentSettings, tenant: &TenantId) -> Self {
-        let AgentSettings {
-            limits,
-            protocols,
-            services,
-            rights,
-            accepts,
-            environment,
-            schedules,
-            topics,
-            entities,
-            idle_after_ms,
-            description,
-            input_schema,
-        } = settings;
-        Self {
-            limits,
-            protocols: Some(protocols),
-            services: Some(services),
-            // The default needs no rights of the deployer, unlike the same right by name.
-            rights: Some(rights).filter(|rights| *rights != [format!("send {tenant}/*")]),
-            accepts: accepts.map(Into::into),
-            environment: Some(environment),
-            schedules,
-            topics: Some(topics),
-            entities,
-            idle_after_ms: Some(idle_after_ms),
-            description,
-            input_schema,
-            ..Self::default()
-        }
+    pub fn of_settings(mut settings: Settings, tenant: &TenantId) -> Self {
+        // The default needs no rights of the deployer, unlike the same right by name.
+        (settings.rights).take_if(|rights| *rights == [format!("send {tenant}/*")]);
+        Self::default().with_settings(settings)
     }
 
     /// The deployment `patch`, with the settings of `self` that it does not name. The result is complete, so it has `reset`.
@@ -47,9 +25,9 @@ impl Deployment {
     /// # Errors
     /// `unset` names an unknown setting, or `journal` contradicts the limit beside it.
     pub fn merge(self, patch: Self) -> Result<Self, String> {
-        let mut base = if patch.reset { Self::default() } else { self };
+        let mut base = if patch.reset { Self::default() } else { self }.into_settings();
         for setting in &patch.unset {
-            base.restore_default(setting)?;
+            base.unset(setting).map_err(|error| error.to_string())?;
         }
         if let Some(has_journal) = patch.journal {
             let named = patch.limits.get(JOURNAL_LIMIT);
@@ -64,91 +42,112 @@ impl Deployment {
                 *bytes = if has_journal { JOURNAL_BYTES } else { 0 };
             }
         }
-        base.limits.extend(patch.limits);
-        base.schedules.extend(patch.schedules);
+        let settings = base.merge(patch.clone().into_settings());
         Ok(Self {
             reset: true,
             unset: Vec::new(),
             journal: None,
-            limits: base.limits,
-            protocols: patch.protocols.or(base.protocols),
-            services: patch.services.or(base.services),
-            rights: patch.rights.or(base.rights),
-            accepts: merged(base.accepts, patch.accepts, |old, new| AcceptsChange {
-                senders: new.senders.or(old.senders),
-                performatives: new.performatives.or(old.performatives),
-                rate: new.rate.or(old.rate),
-                signed: new.signed.or(old.signed),
-            }),
-            environment: merged(base.environment, patch.environment, |old, new| {
-                old.into_iter().chain(new).collect()
-            }),
-            schedules: base.schedules,
-            topics: patch.topics.or(base.topics),
-            entities: merged(base.entities, patch.entities, |old, new| EntitySettings {
-                max: new.max.or(old.max),
-                idle_after_ms: new.idle_after_ms.or(old.idle_after_ms),
-                expire_after_ms: new.expire_after_ms.or(old.expire_after_ms),
-            }),
-            idle_after_ms: patch.idle_after_ms.or(base.idle_after_ms),
-            description: patch.description.or(base.description),
-            input_schema: patch.input_schema.or(base.input_schema),
-            ..patch
+            ..patch.with_settings(settings)
         })
     }
 
-    /// Removes a setting, or its entry after a dot.
-    fn restore_default(&mut self, setting: &str) -> Result<(), String> {
-        let (field, entry) = match setting.split_once('.') {
-            Some((field, entry)) => (field, Some(entry)),
-            None => (setting, None),
+    fn into_settings(self) -> Settings {
+        let schedule = |(name, Schedule { cron, time_zone })| {
+            (name, caxton_capabilities::Schedule { cron, time_zone })
         };
-        let (accepts, entities) = (self.accepts.iter_mut(), self.entities.iter_mut());
-        match (field, entry) {
-            ("limits", None) => self.limits.clear(),
-            ("limits", Some(name)) => self.limits.retain(|kept, _| kept != name),
-            ("protocols", None) => self.protocols = None,
-            ("services", None) => self.services = None,
-            ("rights", None) => self.rights = None,
-            ("accepts", None) => self.accepts = None,
-            ("accepts", Some("senders")) => accepts.for_each(|one| one.senders = None),
-            ("accepts", Some("performatives")) => accepts.for_each(|one| one.performatives = None),
-            ("accepts", Some("rate")) => accepts.for_each(|one| one.rate = None),
-            ("accepts", Some("signed")) => accepts.for_each(|one| one.signed = None),
-            ("environment", None) => self.environment = None,
-            ("environment", Some(name)) => {
-                (self.environment.iter_mut()).for_each(|all| all.retain(|kept, _| kept != name));
-            }
-            ("schedules", None) => self.schedules.clear(),
-            ("schedules", Some(name)) => self.schedules.retain(|kept, _| kept != name),
-            ("topics", None) => self.topics = None,
-            ("entities", None) => self.entities = None,
-            ("entities", Some("max")) => entities.for_each(|one| one.max = None),
-            ("entities", Some("idle_after_ms")) => {
-                entities.for_each(|one| one.idle_after_ms = None)
-            }
-            ("entities", Some("expire_after_ms")) => {
-                entities.for_each(|one| one.expire_after_ms = None);
-            }
-            ("idle_after_ms", None) => self.idle_after_ms = None,
-            // A schema needs a description.
-            ("description", None) => (self.description, self.input_schema) = (None, None),
-            ("input_schema", None) => self.input_schema = None,
-            _ => {
-                let shown: String = setting.escape_debug().take(64).collect();
-                return Err(format!(
-                    "unknown setting `{shown}` in `unset`; expected a field such as `rights`, or an entry such as `limits.cpu`"
-                ));
-            }
+        Settings {
+            limits: self.limits,
+            protocols: self.protocols,
+            services: self.services,
+            rights: self.rights,
+            accepts: self.accepts.map(|accepts| Restrictions {
+                senders: accepts.senders,
+                performatives: accepts.performatives,
+                rate: accepts.rate,
+                signed: accepts.signed,
+            }),
+            environment: self.environment.unwrap_or_default(),
+            topics: self.topics,
+            schedules: self.schedules.into_iter().map(schedule).collect(),
+            idle_after_ms: self.idle_after_ms,
+            description: self.description,
+            input_schema: self.input_schema,
+            entities: self.entities.map(|entities| Entities {
+                max: entities.max,
+                idle_after_ms: entities.idle_after_ms,
+                expire_after_ms: entities.expire_after_ms,
+            }),
         }
-        Ok(())
+    }
+
+    fn with_settings(self, settings: Settings) -> Self {
+        let Settings {
+            limits,
+            protocols,
+            services,
+            rights,
+            accepts,
+            environment,
+            topics,
+            schedules,
+            idle_after_ms,
+            description,
+            input_schema,
+            entities,
+        } = settings;
+        let schedule = |(name, caxton_capabilities::Schedule { cron, time_zone })| {
+            (name, Schedule { cron, time_zone })
+        };
+        Self {
+            limits,
+            protocols,
+            services,
+            rights,
+            accepts: accepts.map(Into::into),
+            environment: Some(environment).filter(|all| !all.is_empty()),
+            topics,
+            schedules: BTreeMap::from_iter(schedules.into_iter().map(schedule)),
+            idle_after_ms,
+            description,
+            input_schema,
+            entities: entities.map(|entities| EntitySettings {
+                max: entities.max,
+                idle_after_ms: entities.idle_after_ms,
+                expire_after_ms: entities.expire_after_ms,
+            }),
+            ..self
+        }
     }
 }
 
-fn merged<T>(old: Option<T>, new: Option<T>, merge: impl FnOnce(T, T) -> T) -> Option<T> {
-    match (old, new) {
-        (Some(old), Some(new)) => Some(merge(old, new)),
-        (old, new) => new.or(old),
+impl From<Restrictions> for AcceptsChange {
+    fn from(restrictions: Restrictions) -> Self {
+        Self {
+            senders: restrictions.senders,
+            performatives: restrictions.performatives,
+            rate: restrictions.rate,
+            signed: restrictions.signed,
+        }
+    }
+}
+
+impl From<Settings> for AgentSettings {
+    fn from(settings: Settings) -> Self {
+        let named = Deployment::default().with_settings(settings);
+        Self {
+            limits: named.limits,
+            protocols: named.protocols.unwrap_or_default(),
+            services: named.services.unwrap_or_default(),
+            rights: named.rights.unwrap_or_default(),
+            accepts: named.accepts.map(Into::into),
+            environment: named.environment.unwrap_or_default(),
+            schedules: named.schedules,
+            topics: named.topics.unwrap_or_default(),
+            entities: named.entities,
+            idle_after_ms: named.idle_after_ms.unwrap_or_default(),
+            description: named.description,
+            input_schema: named.input_schema,
+        }
     }
 }
 
@@ -178,8 +177,9 @@ mod tests {
     /// The settings after a patch of the current ones.
     fn patched(mut patch: Value) -> Result<Value, String> {
         patch["program"] = json!("demo:echo");
-        let settings = serde_json::from_value(current()).unwrap();
-        let base = Deployment::of_settings(settings, &"acme".parse().unwrap());
+        let mut base = current();
+        base["program"] = json!("demo:echo");
+        let base: Deployment = serde_json::from_value(base).unwrap();
         let merged = base.merge(serde_json::from_value(patch).unwrap())?;
         let mut merged = serde_json::to_value(merged).unwrap();
         let is_setting = |field: &str| current().get(field).is_some();
@@ -233,6 +233,23 @@ mod tests {
                 let merged = patched(json!({"unset": [format!("{field}.{entry}")]})).unwrap();
                 assert_eq!(merged[field].get(entry), None, "{field}.{entry}");
             }
+        }
+    }
+
+    #[test]
+    fn each_changed_setting_is_a_difference() {
+        let settings = |mut body: Value| {
+            body["program"] = json!("demo:echo");
+            body["idle_after_ms"] = json!(body.get("idle_after_ms").map(|_| 1));
+            let deployment: Deployment = serde_json::from_value(body).unwrap();
+            deployment.into_settings()
+        };
+        let all = settings(current());
+        assert_eq!(all.diff(&all), []);
+        for field in current().as_object().unwrap().keys() {
+            let changes = settings(patched(json!({"unset": [field]})).unwrap()).diff(&all);
+            assert!(changes[0].field.starts_with(field), "{field}: {changes:?}");
+            assert!(changes.iter().all(|change| change.to.is_none()), "{field}");
         }
     }
 
