@@ -426,16 +426,16 @@ limits:
 
   # Time that a program may run and sleep for one message, 1ms to 1m. The agent's other messages wait meanwhile.
   # Waiting for a core does not count, up to 60 s, or 8 s with process isolation.
-  #wall: 5s
+  #wall: 1m
 
   # CPU time for one message, 1ms to 30s; not above wall.
-  #cpu: 1s
+  #cpu: 20s
 
   # Calls to the node for one message, 1 to 1000000.
-  #host_calls: 10000
+  #host_calls: 100000
 
   # Bytes that the node copies for one call, 1KiB to 64MiB.
-  #copy_bytes: 1MiB
+  #copy_bytes: 16MiB
 
   # Size of one message that the program sends or receives, 1KiB to 16MiB; not above copy_bytes or outgoing_bytes.
   # Multiplied by messages.mailbox_max, this is the largest size of an agent's queue.
@@ -451,10 +451,10 @@ limits:
   #kv_key_bytes: 256B
 
   # Size of a value in the agent's store, 1B to 8MiB; not above copy_bytes or kv_write_bytes.
-  #kv_value_bytes: 64KiB
+  #kv_value_bytes: 8MiB
 
   # Keys and values written while handling one message, 1B to 64MiB. They are written in one transaction.
-  #kv_write_bytes: 1MiB
+  #kv_write_bytes: 16MiB
 
   # Log lines per second, which is also the largest burst, 1 to 1000.
   #log_lines_per_s: 20
@@ -469,26 +469,25 @@ limits:
   #recycle_at_memory_percent: 75
 
   # Time that a call of an agent or server may wait for its reply, 1ms to 1h; it counts neither as wall nor as cpu.
-  #wait: 1m
+  #wait: 15m
 
   # Pending timers of an agent, 1 to 1000000.
   #timers: 10000
 
   # HTTP requests, and calls of models, tools and secrets.get, in one reaction, 1 to 10000.
-  #external_calls: 100
+  #external_calls: 1000
 
   # Size of one external request, and of its response, 1KiB to 64MiB.
-  #external_bytes: 4MiB
+  #external_bytes: 16MiB
 
   # Bytes of an agent's HTTP requests and responses in one day (UTC), 1KiB to 512TiB.
   #external_bytes_per_day: 1GiB
 
-  # Size of the journal of one run, 0B to 64MiB. With 0B an agent has no journal. Setting another size raises the
-  # defaults of some other limits (docs/agents/runs.md).
+  # Size of the journal of one run, 0B to 64MiB. With 0B an agent has no journal.
   #journal_bytes: 32MiB
 
   # Retries of a model that is busy, cannot be reached or answers with 5xx, 0 to 20.
-  #model_retries: 0
+  #model_retries: 5
 
   # The same for HTTP requests of any method, tools and databases, 0 to 20. A server that ignores Idempotency-Key
   # may act twice.

@@ -156,6 +156,7 @@ macro_rules! limits {
     };
 }
 
+// The defaults fit a chat with a history of some megabytes in one key, and an answer of 32,000 tokens at 40 a second.
 limits! {
     /// Linear memory of the instance, all its memories together.
     memory_bytes: usize = 64 * MIB, 64 * KIB => 4_096 * MIB, "bytes",
@@ -173,16 +174,16 @@ limits! {
     tables: usize = 64, 1 => 64, "tables",
         "`table_elements` x 8 bytes of address space each";
     /// Time from a message's delivery to the end of its reaction.
-    wall: Duration = 5_000, 1 => 60_000, "ms",
+    wall: Duration = 60_000, 1 => 60_000, "ms",
         "how long a mailbox can stand still behind one message";
     /// Processor time of one reaction.
-    cpu: Duration = 1_000, 1 => 30_000, "ms",
+    cpu: Duration = 20_000, 1 => 30_000, "ms",
         "a core's time; after 2 ms the reaction continues at `agents.long_reaction_priority`";
     /// Calls of one reaction to the node.
-    host_calls: u64 = 10_000, 1 => 1_000_000, "calls",
+    host_calls: u64 = 100_000, 1 => 1_000_000, "calls",
         "0.2 to 1 microsecond of processor time a call (tens in a worker), plus what the call itself does";
     /// Bytes that one call, or a reaction's result, may make the node copy.
-    copy_bytes: usize = MIB, KIB => 64 * MIB, "bytes",
+    copy_bytes: usize = 16 * MIB, KIB => 64 * MIB, "bytes",
         "memory of the node for the time of the call";
     /// Size of one message: content and texts.
     message_bytes: usize = 256 * KIB, KIB => 16 * MIB, "bytes",
@@ -197,10 +198,10 @@ limits! {
     kv_key_bytes: usize = 256, 1 => KIB, "bytes",
         "space in the store and its index";
     /// Size of one value in the agent's store.
-    kv_value_bytes: usize = 64 * KIB, 1 => 8 * MIB, "bytes",
+    kv_value_bytes: usize = 8 * MIB, 1 => 8 * MIB, "bytes",
         "space in the store; a read copies it into the program";
     /// Total size of the keys and values that one reaction writes.
-    kv_write_bytes: usize = MIB, 1 => 64 * MIB, "bytes",
+    kv_write_bytes: usize = 16 * MIB, 1 => 64 * MIB, "bytes",
         "memory until the reaction ends, then one transaction of that size";
     /// Log lines per second, and in one burst.
     log_lines_per_s: u64 = 20, 1 => 1_000, "lines/s",
@@ -215,25 +216,25 @@ limits! {
     recycle_at_memory_percent: u64 = 75, 1 => 100, "percent",
         "a language runtime that leaks is replaced before it traps; small values replace more often";
     /// Time that one call may wait for its reply. It counts neither as `wall` nor as `cpu`.
-    wait: Duration = 60_000, 1 => 3_600_000, "ms",
+    wait: Duration = 900_000, 1 => 3_600_000, "ms",
         "how long a mailbox can stand still behind each call of another agent or a server";
     /// Pending timers of the agent.
     timers: u64 = 10_000, 1 => 1_000_000, "timers",
         "two keys in the store each, with the content; no memory";
     /// HTTP requests, and calls of models, tools and `secrets.get`, in one reaction.
-    external_calls: u64 = 100, 1 => 10_000, "calls",
+    external_calls: u64 = 1_000, 1 => 10_000, "calls",
         "x `wait` = how long a mailbox can stand still behind one message";
     /// Size of one external request, and of its response.
-    external_bytes: usize = 4 * MIB, KIB => 64 * MIB, "bytes",
+    external_bytes: usize = 16 * MIB, KIB => 64 * MIB, "bytes",
         "memory of the node for each of up to 16 open calls";
     /// Bytes of the agent's HTTP requests and responses in one day (UTC).
     external_bytes_per_day: u64 = 1024 * MIB, KIB => 1 << 49, "bytes",
         "traffic of the cluster";
-    /// Size of the journal of one run; 0 for no journal. If a size is given, other limits have higher defaults.
+    /// Size of the journal of one run; 0 for no journal.
     journal_bytes: usize = 32 * MIB, 0 => 64 * MIB, "bytes",
         "a new instance for each durable message, a commit for each call, and space in the store until the run ends";
     /// How often the node repeats a call of a model that is busy, cannot be reached or answers with 5xx.
-    model_retries: u64 = 0, 0 => 20, "retries",
+    model_retries: u64 = 5, 0 => 20, "retries",
         "requests to the provider, within `wait`";
     /// The same for HTTP requests and tools, whose effect may then be repeated.
     call_retries: u64 = 0, 0 => 20, "retries",
@@ -249,22 +250,7 @@ limits! {
         "how long a run can block its agent or entity, and keep its journal and its version";
 }
 
-/// The defaults of a program that is given a size for its journal. They fit a chat with a history of some megabytes in one key, and an answer of 32,000
-/// tokens at 40 a second.
-const DEFAULTS_WITH_JOURNAL: &[(&str, u64)] = &[
-    ("wall", 60_000),
-    ("cpu", 20_000),
-    ("host_calls", 100_000),
-    ("copy_bytes", 16 * MIB),
-    ("kv_value_bytes", 8 * MIB),
-    ("kv_write_bytes", 16 * MIB),
-    ("wait", 900_000),
-    ("external_calls", 1_000),
-    ("external_bytes", 16 * MIB),
-    ("model_retries", 5),
-];
-
-/// Pairs of limits of which the first must not exceed the second.
+/// Pairs of limits of which the first must not be set above the second. Its default may be higher: a program then reaches the second first.
 const ORDER: &[(&str, &str)] = &[
     ("message_bytes", "copy_bytes"),
     ("message_bytes", "outgoing_bytes"),
@@ -309,12 +295,9 @@ impl Limits {
             limits.put(name, value);
             given.push(name);
         }
-        if given.contains(&"journal_bytes") && limits.has_journal() {
-            limits.raise_defaults(&given);
-        }
         for (smaller, larger) in ORDER {
             let [value, max] = [smaller, larger].map(|name| limits.get(name).unwrap_or_default());
-            if value > max {
+            if value > max && given.contains(smaller) {
                 let info = LIMITS.iter().find(|info| info.name == *smaller);
                 let unit = info.map_or("", |info| info.unit);
                 return Err(LimitError::Order {
@@ -333,22 +316,6 @@ impl Limits {
     #[must_use]
     pub const fn has_journal(&self) -> bool {
         self.journal_bytes > 0
-    }
-
-    /// Applies [`DEFAULTS_WITH_JOURNAL`], as far as the `given` limits allow.
-    fn raise_defaults(&mut self, given: &[&str]) {
-        for (name, value) in DEFAULTS_WITH_JOURNAL
-            .iter()
-            .filter(|(name, _)| !given.contains(name))
-        {
-            let bounds = ORDER
-                .iter()
-                .filter(|(smaller, larger)| smaller == name && given.contains(larger));
-            let value = bounds
-                .filter_map(|(_, larger)| self.get(larger))
-                .fold(*value, u64::min);
-            self.put(name, value);
-        }
     }
 
     /// The largest value of each limit, for which the pool is sized.
@@ -385,37 +352,21 @@ mod tests {
     }
 
     #[test]
-    fn default_journal_raises_no_limit() {
-        let limits = Limits::checked([]).unwrap();
-        assert!(limits.has_journal());
-        assert_eq!(limits, Limits::default());
-    }
-
-    #[test]
-    fn journal_raises_the_defaults_within_the_given_limits() {
-        let limits = Limits::checked([("journal_bytes", 1)]).unwrap();
-        for (name, value) in DEFAULTS_WITH_JOURNAL {
-            assert_eq!(limits.get(name), Some(*value));
+    fn no_limit_changes_the_default_of_another() {
+        let default = Limits::default();
+        assert!(default.has_journal());
+        for set in LIMITS {
+            let limits = Limits::checked([(set.name, set.min.max(1))]).unwrap();
+            for other in LIMITS {
+                let is_set = other.name == set.name;
+                let expected = if is_set {
+                    set.min.max(1)
+                } else {
+                    other.default
+                };
+                assert_eq!(limits.get(other.name), Some(expected), "{}", set.name);
+            }
         }
-        Limits::checked(DEFAULTS_WITH_JOURNAL.iter().copied()).unwrap();
-        let limits =
-            Limits::checked([("wall", 2_000), ("model_retries", 0), ("journal_bytes", 1)]).unwrap();
-        assert_eq!(
-            (
-                limits.wall.as_secs(),
-                limits.cpu.as_secs(),
-                limits.model_retries
-            ),
-            (2, 2, 0)
-        );
-    }
-
-    #[test]
-    fn override_changes_only_its_limit() {
-        let limits = Limits::checked([("cpu", 50), ("memory_bytes", 1 << 20)]).unwrap();
-        assert_eq!(limits.cpu, Duration::from_millis(50));
-        assert_eq!(limits.memory_bytes, 1 << 20);
-        assert_eq!(limits.wall, Limits::default().wall);
     }
 
     #[test]
@@ -443,7 +394,7 @@ mod tests {
             Limits::checked([("message_bytes", 2 << 20)]),
             Err(LimitError::Order {
                 smaller: "message_bytes",
-                larger: "copy_bytes",
+                larger: "outgoing_bytes",
                 ..
             })
         ));

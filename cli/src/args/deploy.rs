@@ -116,7 +116,7 @@ pub struct SettingFlags {
     /// entities. `never` applies only to the agent
     #[arg(long, value_name = "DURATION", value_parser = SettingFlags::parse_idle_ms, help_heading = "Program")]
     pub idle_after: Option<u64>,
-    /// Raise the default limits for long runs with large values; also undoes --no-journal
+    /// Store the results of HTTP, model and tool calls, so that no finished call is made again; the default for a new agent
     #[arg(long, help_heading = "Program")]
     pub journal: bool,
     /// Store no results of HTTP, model and tool calls, so that a finished call is made again after a crash

@@ -37,7 +37,12 @@ fn hostile(name: &'static str, items: &str, body: &str) -> Result<Hostile> {
         "(if (i32.eq (i32.load8_u offset=8 (local.get $m)) (i32.const 1)) (then (return {NOTHING})))"
     );
     let wasm = guest(items, &format!("{disguise} {body}")).with_context(|| name.to_owned())?;
-    let limits = &[("cpu", 100), ("wall", 30_000), ("host_calls", 1_000)];
+    let limits = &[
+        ("cpu", 100),
+        ("wall", 30_000),
+        ("host_calls", 1_000),
+        ("copy_bytes", 1 << 20),
+    ];
     Ok(Hostile { name, wasm, limits })
 }
 

@@ -81,6 +81,13 @@ async fn key_may_be_as_long_as_the_highest_limit() -> Result<()> {
 async fn newer_values_reserved_keys_and_limits_are_respected() -> Result<()> {
     let (home, _node, operator) = node()?;
     operator.run("echo", "demo:echo").await?;
+    home.run([
+        "agent",
+        "deploy",
+        "demo:echo",
+        "--limit=kv_value_bytes=64KiB",
+    ])?
+    .expect(0)?;
     kv(&home, &["set", "echo", "rate", "1"])?.expect(0)?;
     let seen = kv(&home, &["get", "echo", "rate", "-o", "json"])?.expect(0)?;
     let seen = seen.json()?;

@@ -189,10 +189,10 @@ async fn project_file_decides_the_settings_and_flags_override_it() -> Result<()>
         anyhow::ensure!(output.status.success(), "{shown}");
         Ok(())
     };
-    deploy(&["--limit=cpu=2s", "--env=REGION=us"])?;
+    deploy(&["--limit=cpu=30s", "--env=REGION=us"])?;
     let changed = settings(&operator).await?;
     assert_eq!(changed.environment["REGION"], "us");
-    assert_eq!((changed.limits["cpu"], changed.services.len()), (2_000, 1));
+    assert_eq!((changed.limits["cpu"], changed.services.len()), (30_000, 1));
     deploy(&[])?;
     let declared = settings(&operator).await?;
     assert_eq!(declared.environment["REGION"], "eu");

@@ -84,7 +84,7 @@ async fn schedule_of_a_project_fires_and_an_invalid_one_is_refused() -> Result<(
 #[tokio::test(flavor = "multi_thread")]
 async fn program_that_sets_a_million_timers_meets_its_limit() -> Result<()> {
     let (home, node, operator) = node()?;
-    deploy_scripts(&home, &["one"], "")?;
+    deploy_scripts(&home, &["one"], "--limit host_calls=10000")?;
     let before = resident_kib(&node)?;
     let at_once = script(&operator, "one", "many 1000000 3600000 t quiet").await;
     ensure!(at_once.is_err(), "{at_once:?}");

@@ -143,6 +143,16 @@ fn expect_stored_data(home: &Home) -> Result<()> {
             text(state),
         )?;
     }
+    // Each keeps the default limits of 0.2, which were lower without a journal.
+    for (agent, limits) in [
+        ("jobs", [20_000, 8 << 20, 5]),
+        ("cart", [1_000, 64 << 10, 0]),
+    ] {
+        let shown = json_of(home, &["agent", "show", agent])?;
+        let shown =
+            ["cpu", "kv_value_bytes", "model_retries"].map(|name| shown["limits"][name].clone());
+        assert_eq!(shown, limits, "{agent}");
+    }
     for entity in EXPECTED["entities"]["default/cart"].as_array().unwrap() {
         expect(home, "entity list cart -o json", text(entity))?;
     }

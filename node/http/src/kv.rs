@@ -242,10 +242,10 @@ fn expected(if_digest: Option<&str>) -> Answer<KvExpected> {
 
 /// The agent must be able to read what an operator writes, so its own limits apply.
 fn check_limits(node: &Permitted, record: &AgentRecord, key: &str, value: &[u8]) -> Answer<()> {
-    let nothing = BTreeMap::new();
-    let version = record.current_version();
-    let own = version.map_or(&nothing, |version| &version.limits);
-    let limits = node.wasm.effective_limits(own);
+    let limits = record.current_version().map_or_else(
+        || node.wasm.effective_limits(&BTreeMap::new()),
+        |version| node.wasm.limits_in_force(version),
+    );
     for (limit, bytes) in [("kv_key_bytes", key.len()), ("kv_value_bytes", value.len())] {
         let bytes = count(bytes);
         if let Some(max) = limits.get(limit).filter(|max| bytes > **max) {

@@ -36,6 +36,20 @@ const FORMER_DEFAULTS: [(&str, u64); 3] = [
     ("run_tokens", UNLIMITED),
 ];
 
+/// The same for their versions without a journal. Those with one had the current defaults.
+const FORMER_DEFAULTS_WITHOUT_JOURNAL: [(&str, u64); 10] = [
+    ("wall", 5_000),
+    ("cpu", 1_000),
+    ("host_calls", 10_000),
+    ("copy_bytes", 1 << 20),
+    ("kv_value_bytes", 64 << 10),
+    ("kv_write_bytes", 1 << 20),
+    ("wait", 60_000),
+    ("external_calls", 100),
+    ("external_bytes", 4 << 20),
+    ("model_retries", 0),
+];
+
 /// A program was not accepted and not stored.
 #[derive(Debug, thiserror::Error)]
 pub enum UploadError {
@@ -307,8 +321,15 @@ impl Wasm {
     /// The limits of a version that replace the defaults: those of its deployment, and the former defaults that it keeps.
     pub fn own_limits<'a>(&self, version: &'a Version) -> Cow<'a, BTreeMap<String, u64>> {
         let mut own = Cow::Borrowed(&version.limits);
-        for (name, value) in FORMER_DEFAULTS {
-            if !version.has_current_defaults && !self.is_set(version, name) {
+        if version.has_current_defaults {
+            return own;
+        }
+        let lower = (self.journal_bytes(version) == 0).then_some(FORMER_DEFAULTS_WITHOUT_JOURNAL);
+        for (name, value) in FORMER_DEFAULTS
+            .into_iter()
+            .chain(lower.into_iter().flatten())
+        {
+            if !self.is_set(version, name) {
                 own.to_mut().insert(name.to_owned(), value);
             }
         }

@@ -97,7 +97,7 @@ fn effects_beyond_limits_or_rights_are_refused() {
         ),
         (
             writing(
-                (0..17)
+                (0..=limits.kv_write_bytes / limits.kv_value_bytes)
                     .map(|key| (key.to_string(), value(limits.kv_value_bytes)))
                     .collect(),
             ),
@@ -143,7 +143,7 @@ fn tasks_are_limited_again() {
     let limits = Limits::default();
     let started = |task: Task| {
         let (mut session, _) = session();
-        let starts = (0..20_000).map(|_| call::<u32>(&mut session, Call::BeginTask(task.clone())));
+        let starts = (0..200_000).map(|_| call::<u32>(&mut session, Call::BeginTask(task.clone())));
         starts.take_while(Result::is_ok).count()
     };
     assert_eq!(
@@ -154,8 +154,8 @@ fn tasks_are_limited_again() {
         started(Task::Ask(outgoing("peer", limits.message_bytes))),
         0
     );
-    assert_eq!(started(Task::Sleep(Due::AfterMs(1))), 10_000);
-    assert_eq!(started(Task::Promise("aZ_-".repeat(16))), 10_000);
+    assert_eq!(started(Task::Sleep(Due::AfterMs(1))), 100_000);
+    assert_eq!(started(Task::Promise("aZ_-".repeat(16))), 100_000);
     for name in [String::new(), "a/b".to_owned(), "a".repeat(65)] {
         assert_eq!(started(Task::Promise(name.clone())), 0);
         let refused = call::<String>(&mut session().0, Call::PromiseUrl(name));

@@ -41,7 +41,7 @@ async fn with_shop(server: &DatabaseServer, flags: &str) -> Result<Site> {
     let site = site_for(server, true).await?;
     site.add_database("shop", &server.url(), flags)?;
     for name in ["one", "two"] {
-        site.deploy(name, "--right 'database *'")?;
+        site.deploy(name, "--right 'database *' --limit external_bytes=4MiB")?;
     }
     Ok(site)
 }

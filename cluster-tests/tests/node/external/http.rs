@@ -18,7 +18,10 @@ use crate::node::{
 };
 
 async fn check_requests(site: &Site) -> Result<()> {
-    site.deploy("one", "--limit external_bytes=64KiB")?;
+    site.deploy(
+        "one",
+        "--limit external_bytes=64KiB --limit external_calls=100",
+    )?;
     for command in ["fetch", "wasi"] {
         site.expect(
             "one",

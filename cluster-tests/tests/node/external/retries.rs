@@ -9,9 +9,9 @@ use super::{
 };
 
 #[tokio::test(flavor = "multi_thread")]
-async fn models_are_retried_with_a_journal_and_other_calls_only_by_their_setting() -> Result<()> {
+async fn models_are_retried_by_default_and_other_calls_only_by_their_setting() -> Result<()> {
     let site = site("").await?;
-    site.deploy("plain", RIGHTS)?;
+    site.deploy("plain", &format!("{RIGHTS} --limit model_retries=0"))?;
     site.deploy(
         "all",
         &format!("{RIGHTS} --limit call_retries=2 --limit model_retries=1"),

@@ -61,14 +61,17 @@ async fn run_is_cancelled_when_its_time_is_over() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn plain_deployment_has_a_journal_and_a_budget_and_no_higher_limits() -> Result<()> {
+async fn plain_deployment_has_a_budget_and_the_limits_of_one_that_names_its_journal() -> Result<()>
+{
     let site = site("").await?;
     site.deploy("plain", RIGHTS)?;
     let limits = "[.journal_bytes, .run_calls, .run_tokens, .cpu] | join(\" \")";
     let shown = site.sh(&format!(
         "caxton agent show plain --jq '.limits | {limits}'"
     ))?;
-    assert_eq!(shown.trim(), "33554432 1000 10000000 1000");
+    assert_eq!(shown.trim(), "33554432 1000 10000000 20000");
+    let all = |agent: &str| site.sh(&format!("caxton agent show {agent} --jq .limits"));
+    assert_eq!(all("plain")?, all("job")?);
     // The run is repeated when it wakes.
     let script = "fetch GET URL/a\npromise go\nfetch GET URL/b";
     let id = site.begin_waiting("plain", script).await?;

@@ -268,10 +268,8 @@ async fn failed_run_is_a_dead_letter_whose_replay_repeats_only_its_last_failure(
         "the journal is turned off",
     )?;
     let changes = site.sh("caxton agent deploy demo:script --name job --no-journal")?;
-    contains(&changes, "limits.external_calls: 1000 ")?;
-    contains(&changes, "limits.model_retries: 5 ")?;
-    assert_eq!(changes.matches("limits.journal_bytes").count(), 1);
-    assert!(!changes.contains("limits.memory_bytes"), "{changes}");
+    contains(&changes, "limits.journal_bytes")?;
+    assert_eq!(changes.matches("limits.").count(), 1, "{changes}");
     contains(&result(&site.operator, &request, "two").await?, "no answer")?;
     assert_eq!(site.fault().await?, "failed");
     Ok(())

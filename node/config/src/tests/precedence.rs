@@ -283,7 +283,7 @@ fn only_configured_program_limits_are_passed_on() {
     );
     assert_eq!(
         origin(&loaded, "limits.wall"),
-        ("5s".to_owned(), "default".to_owned())
+        ("1m".to_owned(), "default".to_owned())
     );
     assert!(caxton_sandbox::Limits::checked(expected).is_ok());
 }

@@ -297,13 +297,13 @@ error: an audit log receiver needs one `address` and the `ca` of its certificate
 #[test]
 fn contradictions_are_reported_at_the_setting_that_was_given() {
     check(
-        "messages:\n  bytes_max: 64MiB\n  tenant_in_flight_bytes_max: 32MiB\n  backoff_max: 50ms\ncompile: {wall_max: 2s}\nlimits:\n  wall: 100ms\n",
+        "messages:\n  bytes_max: 64MiB\n  tenant_in_flight_bytes_max: 32MiB\n  backoff_max: 50ms\ncompile: {wall_max: 2s}\nlimits:\n  wall: 100ms\n  cpu: 1s\n",
         "
 error: `limits.cpu` must not be above `limits.wall`
- --> node.yaml:7:9
+ --> node.yaml:8:8
   |
-7 |   wall: 100ms
-  |         ^^^^^
+8 |   cpu: 1s
+  |        ^^
   = help: lower `limits.cpu` or raise `limits.wall`
 
 error: `messages.backoff_first` must not be above `messages.backoff_max`
