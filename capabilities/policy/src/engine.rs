@@ -207,14 +207,21 @@ impl Engine {
     /// The approval rules that would hold the request of `question` as a call, once it is permitted.
     #[must_use]
     pub fn holding_rules(&self, question: &Question) -> Vec<String> {
+        self.rules_holding(&question.request, question.call.content())
+    }
+
+    /// The same for a call whose tool, path and arguments are unknown: every rule that can hold it.
+    #[must_use]
+    pub fn rules_that_may_hold(&self, request: &PolicyRequest) -> Vec<String> {
+        self.rules_holding(request, CallContent::default())
+    }
+
+    fn rules_holding(&self, request: &PolicyRequest, call: CallContent<'_>) -> Vec<String> {
         // Only agents make calls.
-        if !matches!(question.request.principal.id, PrincipalId::Agent(_)) {
+        if !matches!(request.principal.id, PrincipalId::Agent(_)) {
             return Vec::new();
         }
-        let terms = self.terms(
-            std::slice::from_ref(&question.request),
-            question.call.content(),
-        );
+        let terms = self.terms(std::slice::from_ref(request), call);
         terms.map(|terms| terms.rules).unwrap_or_default()
     }
 

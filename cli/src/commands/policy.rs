@@ -134,6 +134,7 @@ fn explained(app: &App, request: &Path, force: &PolicyFiles) -> Result<Exit, Cli
     let evaluated = Evaluated {
         permitted: explanation.ruling.is_permit(),
         ruling: decision_text(&explanation.ruling, &held_by),
+        held_by,
         epoch: EPOCH,
         considered: explanation.considered.iter().map(considered).collect(),
         passed_over: u64::try_from(explanation.passed_over).unwrap_or(u64::MAX),

@@ -5,8 +5,8 @@ use std::path::Path;
 use caxton_api::{
     paths,
     types::{
-        AccessAnswers, AccessQuestion, AccessQuestions, Agent, AuditLine, Evaluated, NodeTraffic,
-        PolicyDraft, Recording, counted,
+        AccessAnswers, AccessQuestion, AccessQuestions, Agent, AuditLine, NodeTraffic, PolicyDraft,
+        Recording, counted,
     },
 };
 use reqwest::Method;
@@ -121,13 +121,6 @@ pub(super) async fn try_draft(app: &App, file: &Path) -> Result<Exit, CliError> 
     for questions in recording.questions.chunks(Recording::QUESTIONS_MAX) {
         answers.extend(ask(&client, questions, Some(draft.clone())).await?.answers);
     }
-    let word = |decision: &Evaluated| {
-        if decision.permitted {
-            "permitted"
-        } else {
-            "denied"
-        }
-    };
     let all = recording
         .questions
         .iter()
@@ -143,7 +136,7 @@ pub(super) async fn try_draft(app: &App, file: &Path) -> Result<Exit, CliError> 
         } = question;
         Some(json!({
             "principal": principal, "action": action, "resource": resource, "recorded": count,
-            "in_force": word(now), "drafted": word(drafted), "ruling": drafted.ruling,
+            "in_force": now.verdict(), "drafted": drafted.verdict(), "ruling": drafted.ruling,
         }))
     }));
     app.terminal.list(&shapes::CHANGED_DECISION, &changes)?;

@@ -129,3 +129,25 @@ async fn reply_to_a_call_needs_no_right_to_send() -> Result<()> {
     assert!(denied.contains("no right covers"), "{denied}");
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn policy_check_and_try_report_approval_rules() -> Result<()> {
+    let site = Site::with("").await?;
+    let rule = r#"@id("large") @approval forbid (principal, action == Action::"send", resource == Agent::"default/echo")
+        when { context.arguments.amount > 100 };"#;
+    site.sh(&format!(
+        "echo '{rule}' >held.cedar; caxton agent deploy demo:script --name shop; caxton agent deploy demo:echo
+        caxton message send --wait --to shop --content 'ask echo hello'"
+    ))?;
+    let changed = site.sh("caxton policy try held.cedar --jq '.items[] | .principal + \" \" + .in_force + \" \" + .drafted'")?;
+    assert_eq!(changed, "default/shop permitted held");
+    let check = |to: &str| {
+        site.sh(&format!(
+            "caxton policy check default/shop send default/{to} --jq '.held_by // [] | join(\",\")'"
+        ))
+    };
+    assert_eq!(check("echo")?, "");
+    site.sh("caxton policy apply held.cedar")?;
+    assert_eq!([check("echo")?, check("other")?], ["held/large", ""]);
+    Ok(())
+}

@@ -326,12 +326,27 @@ pub struct Evaluated {
     pub permitted: bool,
     /// The rules that decided, or that no rule applies.
     pub ruling: String,
+    /// The approval rules for which the permitted request waits. A rule that needs a fact which the request lacks is listed too.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub held_by: Vec<String>,
     /// Epoch of the evaluated policies.
     pub epoch: u64,
     /// The policies that can apply to such a request.
     pub considered: Vec<ConsideredRule>,
     /// Number of policies that cannot apply to such a request.
     pub passed_over: u64,
+}
+
+impl Evaluated {
+    /// `permitted`, `held` for an approval, or `denied`.
+    #[must_use]
+    pub const fn verdict(&self) -> &'static str {
+        match (self.permitted, self.held_by.is_empty()) {
+            (true, true) => "permitted",
+            (true, false) => "held",
+            (false, _) => "denied",
+        }
+    }
 }
 
 /// The result of one policy.

@@ -66,11 +66,13 @@ pub struct AccessAnswer {
 }
 
 impl AccessAnswer {
-    /// The decisions in force and with the draft, if one permits and the other denies.
+    /// The decisions in force and with the draft, if their verdicts or their approval rules differ.
     #[must_use]
     pub fn change(&self) -> Option<(&Evaluated, &Evaluated)> {
         let both = self.in_force.as_ref().zip(self.drafted.as_ref());
-        both.filter(|(now, drafted)| now.permitted != drafted.permitted)
+        both.filter(|(now, drafted)| {
+            (now.permitted, &now.held_by) != (drafted.permitted, &drafted.held_by)
+        })
     }
 }
 

@@ -3,8 +3,8 @@
 use caxton_api::{
     paths::{self, fill},
     types::{
-        AccessAnswers, AccessQuestion, Agent, AuditLine, Evaluated, NodeTraffic, Page as List,
-        Policy, Recording, counted,
+        AccessAnswers, AccessQuestion, Agent, AuditLine, NodeTraffic, Page as List, Policy,
+        Recording, counted,
     },
 };
 use serde_json::json;
@@ -64,14 +64,6 @@ pub(super) const ACTIONS: [&str; 32] = [
 const OWNER_PAGES_MAX: usize = 20;
 const EXAMPLE: &str =
     "@id(\"no-deployments\")\nforbid (principal, action == Action::\"deploy\", resource);";
-
-fn verdict(decision: &Evaluated) -> &'static str {
-    if decision.permitted {
-        "permitted"
-    } else {
-        "denied"
-    }
-}
 
 pub(super) async fn question(visit: &Visit) -> Fetched<Page> {
     let [principal, action, resource, address] =
@@ -315,8 +307,8 @@ async fn try_draft(visit: &Visit, name: &str, text: &str) -> Fetched<Vec<Block>>
             Cell::text(&question.action).styled("name"),
             Cell::party(&question.resource),
             Cell::count(count),
-            Cell::state(verdict(now)),
-            Cell::state(verdict(drafted)),
+            Cell::state(now.verdict()),
+            Cell::state(drafted.verdict()),
             Cell::text(&drafted.ruling),
         ])
     }));

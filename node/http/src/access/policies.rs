@@ -187,6 +187,7 @@ pub(super) fn explain(
     Evaluated {
         permitted: explanation.ruling.is_permit(),
         ruling: decision_text(&explanation.ruling, &held_by),
+        held_by,
         epoch: engine.epoch(),
         considered: considered.collect(),
         passed_over: count(explanation.passed_over),

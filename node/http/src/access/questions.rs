@@ -69,7 +69,7 @@ fn answer(
         Ok(_) | Err(_) => None,
     };
     let decide = |engine: &Engine| {
-        let mut decision = explain(engine, request, Vec::new());
+        let mut decision = explain(engine, request, engine.rules_that_may_hold(request));
         decision
             .considered
             .retain(|_| has_rules && snapshot.is_none());
@@ -77,6 +77,7 @@ fn answer(
             Some(reason) => Evaluated {
                 permitted: false,
                 ruling: reason.to_string(),
+                held_by: Vec::new(),
                 ..decision
             },
             None => decision,
