@@ -9,8 +9,8 @@ use super::PassphraseFrom;
 /// `caxton backup`.
 #[derive(Args, Debug)]
 #[command(
-    after_help = "The file contains all agents with their keys, waiting messages, dead letters and programs, the keys of devices, and the operators, tenants, \
-policies and revocations. It is kept only if a trial restore succeeds. It is encrypted with the passphrase."
+    after_help = "The file contains all agents with their keys, waiting messages, dead letters and programs, the keys of devices, the operators, tenants, \
+policies and revocations, and the CA, whose keys stay encrypted or in their provider. It is kept only if a trial restore succeeds. It is encrypted with the passphrase."
 )]
 pub struct Backup {
     /// The file to create
@@ -19,8 +19,11 @@ pub struct Backup {
     /// Read the data folder of a stopped node instead of the cluster, for example after the loss of the majority
     #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
     pub data: Option<PathBuf>,
-    /// Also save the CA, whose keys stay encrypted or in their provider, for caxton cluster init --from-backup
+    /// Leave out the CA, which caxton cluster init --from-backup needs
     #[arg(long)]
+    pub no_ca: bool,
+    /// Fail if the CA cannot be saved: its keys are not encrypted, or the data folder is not that of a control node
+    #[arg(long, conflicts_with = "no_ca")]
     pub with_ca: bool,
     /// Keep the backup although agents are missing in it
     #[arg(long)]

@@ -121,7 +121,7 @@ pub struct InitCluster {
     /// Lifetime of revocation lists, 1h to 30d; the cluster works without its CA for at least half of it [default: 7d]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub crl_lifetime: Option<Duration>,
-    /// Continue the CA in this file of caxton backup --with-ca, so that clients and devices keep their roots
+    /// Continue the CA in this file of caxton backup, so that clients and devices keep their roots
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, conflicts_with = "crl_lifetime")]
     pub from_backup: Option<PathBuf>,
     /// File with the passphrase of that backup

@@ -115,7 +115,7 @@ pub(super) fn authority_in(
     if archive.authority.is_empty() {
         let what = format!("{} contains no certificate authority", file.display());
         return Err(CliError::new(&explain::BACKUP, Exit::Failed, what)
-            .fix("use a file of caxton backup --with-ca, or omit --from-backup"));
+            .fix("use a backup that was taken without --no-ca, or omit --from-backup"));
     }
     Ok(archive.authority)
 }
@@ -209,16 +209,17 @@ pub(super) async fn backup(app: &App, args: Backup) -> Result<Exit, CliError> {
     let mut writer = writer.map_err(|error| unwritable(&error))?;
     let progress = app.terminal.progress();
     progress.step("  taking the backup …");
+    let ca = (args.with_ca || args.no_ca).then_some(args.with_ca);
     if let Some(data) = &args.data {
         let _unlocked = crate::node::unlock_folder(data)?;
         let _handover = Handover::of(data);
-        backup::of_folder(data, args.with_ca, &mut writer).map_err(|error| match error {
+        backup::of_folder(data, ca.into(), &mut writer).map_err(|error| match error {
             ArchiveError::Io(error) => unwritable(&error),
             other => failed("cannot be read", data, &other),
         })?;
     } else {
         let client = app.client()?;
-        let request = Request::get(paths::BACKUP).query_if("ca", args.with_ca.then_some(true));
+        let request = Request::get(paths::BACKUP).query_if("ca", ca);
         let mut answer = client.succeed(request.endless()).await?;
         while let Some(bytes) = answer.chunk().await.map_err(|error| {
             client
@@ -258,6 +259,11 @@ pub(super) async fn backup(app: &App, args: Backup) -> Result<Exit, CliError> {
     File::open(folder_of(file))
         .and_then(|folder| folder.sync_all())
         .map_err(|error| unwritable(&error))?;
+    if ca.is_none() && archive.authority.is_empty() {
+        app.terminal.hint(
+            "the backup has no CA: its keys are not encrypted, or the data folder is not that of a control node",
+        );
+    }
     report(
         app,
         file,

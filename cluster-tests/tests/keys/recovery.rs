@@ -87,9 +87,11 @@ async fn backup_with_the_ca_brings_devices_into_a_new_cluster() -> Result<()> {
         1,
         "caxton revoke agent stolen --yes; caxton operator set bob --role viewer; cp node-1/pki/trust.pem first.pem",
     )?;
-    site.on(1, "caxton backup without --passphrase-file file.key; caxton backup with --with-ca --passphrase-file file.key")?;
+    site.on(1, "caxton backup without --no-ca --passphrase-file file.key; caxton backup with --passphrase-file file.key")?;
     site.stop(1)?;
-    site.sh("caxton backup offline --with-ca --data node-1 --passphrase-file file.key; mv admin.key old.key")?;
+    site.sh(
+        "caxton backup offline --data node-1 --passphrase-file file.key; mv admin.key old.key",
+    )?;
     assert_eq!(
         site.sh("caxton restore offline --verify --passphrase-file file.key --jq .has_ca")?,
         "true"
@@ -141,5 +143,8 @@ fn backup_contains_no_unencrypted_key_of_the_ca() -> Result<()> {
         "caxton backup plain --with-ca --data node-1 --passphrase-file file.key 2>refusal || true
         grep encrypted refusal; test ! -e plain",
     )?;
+    let has_ca =
+        site.sh("caxton backup plain --data node-1 --passphrase-file file.key --jq .has_ca")?;
+    assert_eq!(has_ca, "false");
     Ok(())
 }

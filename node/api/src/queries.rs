@@ -442,9 +442,9 @@ pub struct StreamQuery {
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub struct BackupQuery {
-    /// Also the certificate authority, whose keys stay encrypted or in their provider.
-    #[serde(default)]
-    pub ca: bool,
+    /// Whether it has the certificate authority, whose keys stay encrypted or in their provider. Absent: it has, unless those keys are
+    /// not encrypted.
+    pub ca: Option<bool>,
 }
 
 /// The page to show.

@@ -71,7 +71,9 @@ pub(crate) async fn take(
         SealedWriter::new(file, key.expose(), SealCost::default()).map_err(io::Error::other)
     };
     let (mut writer, mut bytes) = (blocking(seal).await?, 0);
-    let mut items = pin!(partitions.backup(with_ca).await.map_err(io::Error::other)?);
+    let taken = partitions.backup(Some(with_ca).into()).await;
+    let (items, _has_ca) = taken.map_err(io::Error::other)?;
+    let mut items = pin!(items);
     while let Some(item) = items.next().await {
         let item = item.map_err(io::Error::other)?;
         bytes += item.len() as u64;

@@ -26,8 +26,12 @@ const RESTORED_ACCESS: &str = "operators, tenants, policies, revocations, and an
 pub(crate) async fn take_backup(call: &Call) -> Answer<Response> {
     let node = call.node()?;
     let caxton_api::queries::BackupQuery { ca } = call.query()?;
-    let items = partitions(node)?.backup(ca).await?;
-    let details = if ca { "backup with the CA" } else { "backup" };
+    let (items, has_ca) = partitions(node)?.backup(ca.into()).await?;
+    let details = if has_ca {
+        "backup with the CA"
+    } else {
+        "backup"
+    };
     call.record(EventType::ResourceCreated, details).await;
     let items = items.inspect_err(|error| tracing::warn!(%error, "a backup has failed"));
     Ok(([(header::CONTENT_TYPE, OCTETS)], Body::from_stream(items)).into_response())

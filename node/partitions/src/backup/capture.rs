@@ -23,7 +23,7 @@ use tokio::{
 };
 
 use super::format::{
-    ACCESS_ROWS, DEVICE_ROWS, Gap, Header, Item, Origin, access_item, authority_item, devices_item,
+    ACCESS_ROWS, DEVICE_ROWS, Gap, Header, Item, Origin, WithCa, access_item, devices_item,
     group_id, history,
 };
 use crate::{
@@ -254,18 +254,24 @@ impl Partitions {
         }
     }
 
-    /// The items of a new backup. Call it on the leader of the control group.
+    /// The items of a new backup, and whether they contain the CA. Call it on the leader of the control group.
     pub async fn backup(
         self: &Arc<Self>,
-        with_ca: bool,
-    ) -> Result<impl Stream<Item = Result<Vec<u8>, PartitionError>> + use<>, PartitionError> {
+        with_ca: WithCa,
+    ) -> Result<
+        (
+            impl Stream<Item = Result<Vec<u8>, PartitionError>> + use<>,
+            bool,
+        ),
+        PartitionError,
+    > {
         let only = Arc::clone(&self.backing_up).try_lock_owned();
         let only = only.map_err(|_locked| {
             PartitionError::Conflict("another backup is being taken".to_owned())
         })?;
-        let authority = with_ca
-            .then(|| authority_item(&self.parts.cluster.control.list(caxton_cluster::ca::FILES)));
-        let authority = authority.transpose().map_err(PartitionError::Conflict)?;
+        let files = self.parts.cluster.control.list(caxton_cluster::ca::FILES);
+        let authority = with_ca.item(&files).map_err(PartitionError::Conflict)?;
+        let has_ca = authority.is_some();
         let (items, mut taken) = mpsc::channel(1);
         let partitions = Arc::clone(self);
         self.service.spawn(async move {
@@ -281,10 +287,8 @@ impl Partitions {
         let stopping = || PartitionError::Unavailable("the node is stopping".to_owned());
         let first = taken.recv().await.ok_or_else(stopping)??;
         let rest = stream::poll_fn(move |context| taken.poll_recv(context));
-        Ok(futures_util::StreamExt::chain(
-            stream::iter([Ok(first)]),
-            rest,
-        ))
+        let items = futures_util::StreamExt::chain(stream::iter([Ok(first)]), rest);
+        Ok((items, has_ca))
     }
 
     fn running(&self) -> Vec<Name> {

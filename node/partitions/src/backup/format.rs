@@ -139,8 +139,40 @@ pub(super) fn devices_item(rows: &[(String, Row)]) -> Vec<u8> {
     Item::Devices(revision.unwrap_or(0)).with(&encode(&rows, &[]))
 }
 
-/// The item with the certificate authority in its rows.
-pub(super) fn authority_item(rows: &[(String, Row)]) -> Result<Vec<u8>, String> {
+/// Whether a backup contains the certificate authority.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WithCa {
+    /// Unless this node lacks it, or its keys are not encrypted.
+    IfPossible,
+    /// In those cases the backup fails.
+    Required,
+    /// It is left out.
+    Never,
+}
+
+/// From an option that may be absent.
+impl From<Option<bool>> for WithCa {
+    fn from(is_wanted: Option<bool>) -> Self {
+        match is_wanted {
+            None => Self::IfPossible,
+            Some(true) => Self::Required,
+            Some(false) => Self::Never,
+        }
+    }
+}
+
+impl WithCa {
+    /// The item with the certificate authority in its rows, if the backup has one.
+    pub(super) fn item(self, rows: &[(String, Row)]) -> Result<Option<Vec<u8>>, String> {
+        match self {
+            Self::IfPossible => Ok(authority_item(rows).ok()),
+            Self::Required => authority_item(rows).map(Some),
+            Self::Never => Ok(None),
+        }
+    }
+}
+
+fn authority_item(rows: &[(String, Row)]) -> Result<Vec<u8>, String> {
     let files = files_in(rows.iter().map(|(name, row)| (name.as_str(), &*row.bytes)));
     // SECURITY: the right to take a backup must not be enough to sign.
     if are_plain(&files) {

@@ -19,7 +19,7 @@ mod restore;
 pub use archive::{Archive, ArchiveError, Contents, Piece};
 pub(crate) use capture::{Capture, CaptureCall};
 pub(crate) use entity::EntityImport;
-pub use format::{DeviceRows, Gap, Header};
+pub use format::{DeviceRows, Gap, Header, WithCa};
 pub use offline::{CopiesReport, check_copies, of_folder};
 pub use reading::ArchiveReader;
 pub use restore::Restored;

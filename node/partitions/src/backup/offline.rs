@@ -6,14 +6,14 @@ use caxton_actors::ports::{Ledger as _, PartitionId, unix_ms};
 use caxton_capabilities::Address;
 use caxton_consensus::partition::unapplied;
 use caxton_environment::Environment;
-use caxton_metadata::{AGENTS, AgentRow, PartitionRow, Survivor, control_folder, copied_rows};
+use caxton_metadata::{
+    AGENTS, AgentRow, PartitionRow, Survivor, SurvivorError, control_folder, copied_rows,
+};
 use caxton_store::{Options, RowParts, Store, StoredLedger, copies::Copies, log::GroupId};
 
 use super::{
     archive::ArchiveError,
-    format::{
-        Gap, Header, Item, Origin, access_item, authority_item, devices_item, group_id, history,
-    },
+    format::{Gap, Header, Item, Origin, WithCa, access_item, devices_item, group_id, history},
 };
 use crate::{
     folder::{Folder, describe},
@@ -112,7 +112,7 @@ pub fn check_copies(data: &Path) -> Result<CopiesReport, String> {
 }
 
 /// Writes a backup of everything that a stopped node has.
-pub fn of_folder(data: &Path, with_ca: bool, out: &mut dyn Write) -> Result<(), ArchiveError> {
+pub fn of_folder(data: &Path, with_ca: WithCa, out: &mut dyn Write) -> Result<(), ArchiveError> {
     let source = |error: &dyn std::error::Error| ArchiveError::Source(describe(error));
     let Some((group, rows)) = copied_rows(&control_folder(data)) else {
         let reason = "the folder has no copy of what its cluster agrees on: start its node, and take the backup then";
@@ -159,12 +159,18 @@ pub fn of_folder(data: &Path, with_ca: bool, out: &mut dyn Write) -> Result<(), 
     )?;
     out.write_all(&access)?;
     out.write_all(&devices_item(&rows))?;
-    if with_ca {
-        let all =
-            Survivor::read(&control_folder(data), &store.log()).map_err(|error| source(&error))?;
-        out.write_all(
-            &authority_item(&all.list(caxton_cluster::ca::FILES)).map_err(ArchiveError::Source)?,
-        )?;
+    if with_ca != WithCa::Never {
+        let files = match Survivor::read(&control_folder(data), &store.log()) {
+            Ok(all) => all.list(caxton_cluster::ca::FILES),
+            Err(SurvivorError::NotAControlNode) => Vec::new(),
+            Err(error) => {
+                let reason = format!("{}; --no-ca leaves the CA out", describe(&error));
+                return Err(ArchiveError::Source(reason));
+            }
+        };
+        if let Some(item) = with_ca.item(&files).map_err(ArchiveError::Source)? {
+            out.write_all(&item)?;
+        }
     }
 
     let origin = |partition, last| {
