@@ -50,8 +50,9 @@ pub use databases::{Database, NamedStatement, NewDatabase};
 pub use deployment::{Accepts, AcceptsChange, AgentSettings, CanaryShare, Deployment};
 pub use entities::{DeletedEntities, Entity, EntitySettings, EntitySubscription};
 pub use external::{
-    Hook, HookAccepted, Model, ModelBudget, ModelUse, NewHook, NewModel, NewSecret, NewToolServer,
-    OAuthClient, Secret, SecretRotation, SecretText, Tool, ToolApproval, ToolServer, TracedCall,
+    Hook, HookAccepted, Model, ModelBudget, ModelBudgetChange, ModelUse, NewHook, NewModel,
+    NewSecret, NewToolServer, OAuthClient, Secret, SecretRotation, SecretText, Tool, ToolApproval,
+    ToolServer, TracedCall,
 };
 pub use keys::{NewValue, StoredKey, StoredValue};
 pub use messages::{

@@ -61,6 +61,13 @@ pub(crate) fn option<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Optio
     Ok(read.map(|Whole(value)| value))
 }
 
+/// Deserializes a field for which null, `Some(None)`, differs from its absence.
+pub(crate) fn nullable<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<Option<u64>>, D::Error> {
+    option(deserializer).map(Some)
+}
+
 /// Deserializes a map from names to whole numbers.
 pub(crate) fn map<'de, D: Deserializer<'de>>(
     deserializer: D,

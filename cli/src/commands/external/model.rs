@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use caxton_api::{
     paths,
     resources::MODEL,
-    types::{Model, ModelBudget, NewModel, counted},
+    types::{Model, ModelBudget, ModelBudgetChange, NewModel, counted},
 };
 use reqwest::Method;
 
@@ -117,16 +117,11 @@ fn described(model: &Model) -> String {
     sanitize(&text, true)
 }
 
-/// The budget after these flags; `None` without any.
-fn budget(
-    calls: Option<Most>,
-    tokens: Option<Most>,
-    before: Option<ModelBudget>,
-) -> Option<ModelBudget> {
-    let before = before.unwrap_or_default();
-    calls.or(tokens).map(|_| ModelBudget {
-        calls: calls.map_or(before.calls, |most| most.0),
-        tokens: tokens.map_or(before.tokens, |most| most.0),
+/// The changes that these flags name; `None` without any.
+fn budget(calls: Option<Most>, tokens: Option<Most>) -> Option<ModelBudgetChange> {
+    calls.or(tokens).map(|_| ModelBudgetChange {
+        calls: calls.map(|most| most.0),
+        tokens: tokens.map(|most| most.0),
     })
 }
 
@@ -150,16 +145,8 @@ async fn add(app: &App, args: AddModel) -> Result<Exit, CliError> {
         secret_header: args.headers.secret_header,
         fields: request_flags::fields(&args.fields)?,
         max_tokens: args.max_tokens,
-        tenant_budget: budget(
-            args.tenant_calls,
-            args.tenant_tokens,
-            before.as_ref().map(|model| model.tenant_budget),
-        ),
-        agent_budget: budget(
-            args.agent_calls,
-            args.agent_tokens,
-            before.as_ref().map(|model| model.agent_budget),
-        ),
+        tenant_budget: budget(args.tenant_calls, args.tenant_tokens),
+        agent_budget: budget(args.agent_calls, args.agent_tokens),
     };
     let model: Model = client
         .call(request(Method::PUT, paths::MODEL, &name).json(&new)?)

@@ -146,7 +146,10 @@ async fn budgets_count_for_agent_and_tenant_and_outlast_a_restart() -> Result<()
         &site.sh("caxton model show default")?,
         "3 calls, 45 of 47 tokens one: 2 of 2 calls, 30 tokens two: 1 of 2 calls, 15 tokens",
     )?;
-    site.sh("caxton model add default --tenant-tokens none")?;
+    let changed = site.sh(
+        "caxton model add default --tenant-tokens none --agent-tokens 900 --jq '[.tenant_budget, .agent_budget] | tojson'",
+    )?;
+    assert_eq!(changed, r#"[{},{"calls":2,"tokens":900}]"#);
     site.expect("two", "model default hello", "answer").await
 }
 

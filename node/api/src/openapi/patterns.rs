@@ -221,6 +221,8 @@ const NUMBERS: &[(&str, &str, u64, u64)] = &[
     ("SecretRotation", "grace_s", 0, whole::MAX),
     ("ModelBudget", "calls", 0, whole::MAX),
     ("ModelBudget", "tokens", 0, whole::MAX),
+    ("ModelBudgetChange", "calls", 0, whole::MAX),
+    ("ModelBudgetChange", "tokens", 0, whole::MAX),
     ("NewModel", "max_tokens", 1, 10_000_000),
     ("NewHook", "wait_ms", 0, 60_000),
     ("NewDatabase", "rows_max", 1, 1_000_000),

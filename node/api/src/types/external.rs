@@ -209,6 +209,29 @@ pub struct Model {
     pub changed_by: String,
 }
 
+/// Changes of a budget. An absent limit stays as it is, and `null` removes it.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct ModelBudgetChange {
+    /// Calls.
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "whole::nullable"
+    )]
+    #[cfg_attr(test, schema(value_type = Option<u64>))]
+    pub calls: Option<Option<u64>>,
+    /// Tokens of prompts and completions.
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "whole::nullable"
+    )]
+    #[cfg_attr(test, schema(value_type = Option<u64>))]
+    pub tokens: Option<Option<u64>>,
+}
+
 /// The settings of a model. An absent one stays as it is.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
@@ -244,10 +267,10 @@ pub struct NewModel {
     pub max_tokens: Option<u64>,
     /// The budget of all agents together.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub tenant_budget: Option<ModelBudget>,
+    pub tenant_budget: Option<ModelBudgetChange>,
     /// The budget of each agent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub agent_budget: Option<ModelBudget>,
+    pub agent_budget: Option<ModelBudgetChange>,
 }
 
 /// One tool of a server.

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use axum::Json;
 use caxton_access::state::{Budget, ModelRow, Provider};
-use caxton_api::types::{Model, ModelBudget, ModelUse, NewModel, Page};
+use caxton_api::types::{Model, ModelBudget, ModelBudgetChange, ModelUse, NewModel, Page};
 use caxton_capabilities::{Address, ExternalKind, Name};
 use caxton_egress::{FailureKind, models::check_fields};
 use serde_json::{Map, Value};
@@ -158,10 +158,12 @@ pub(crate) async fn set_model(call: &Call) -> Answer<Plan<'_>> {
             headers.secret_header(provider.key_header()),
         )?;
     }
-    let budget = |new: Option<ModelBudget>, before: Option<Budget>| {
-        new.map(|ModelBudget { calls, tokens }| Budget { calls, tokens })
-            .or(before)
-            .unwrap_or_default()
+    let budget = |change: Option<ModelBudgetChange>, before: Option<Budget>| {
+        let (change, before) = (change.unwrap_or_default(), before.unwrap_or_default());
+        Budget {
+            calls: change.calls.unwrap_or(before.calls),
+            tokens: change.tokens.unwrap_or(before.tokens),
+        }
     };
     let row = ModelRow {
         provider,
