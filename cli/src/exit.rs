@@ -18,7 +18,7 @@ pub enum Exit {
     Denied,
     /// Conflict or failed precondition.
     Conflict,
-    /// Node unreachable, or its certificate is not trusted; or an output lacks the part of such a node.
+    /// Node unreachable, or its certificate is not trusted; or an output or a revocation lacks the part of such a node.
     Unreachable,
     /// Timeout.
     TimedOut,
@@ -46,7 +46,7 @@ pub const TABLE: &[(Exit, &str)] = &[
     ),
     (
         Exit::Unreachable,
-        "node unreachable, or its certificate is not trusted; or a list lacks its items",
+        "node unreachable, or its certificate is not trusted; or a list lacks its items, or a revocation its confirmation",
     ),
     (Exit::TimedOut, "timeout (--wait or --timeout)"),
     (

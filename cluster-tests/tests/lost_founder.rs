@@ -139,8 +139,14 @@ fn cluster_goes_on_without_its_founder_and_its_old_disk_revives_nothing() -> Res
     let status = ask(&home, leads, &["cluster", "status"])?.context("no status")?;
     ensure!(status["leader"] == status["node"], "{status}");
     let fourth = join(&home, leads, "node-4", &second.mesh_address()?)?;
-    run(&["revoke", "key", "stolen", "--reason", "stolen", "--yes"])?;
-    run(&["agent", "freeze", "--all", "--reason", "a drill", "--yes"])?;
+    // The lost node cannot confirm them.
+    for command in [
+        ["revoke", "key", "stolen", "--reason", "stolen", "--yes"],
+        ["agent", "freeze", "--all", "--reason", "a drill", "--yes"],
+    ] {
+        home.run([&["--context", leads][..], &command].concat())?
+            .expect(6)?;
+    }
     run(&["security", "rotate-intermediate"])?;
     let is_frozen = |freeze: &Value| freeze["frozen"] == true;
     for context in ["node-2", "node-3", "node-4"] {
@@ -251,7 +257,10 @@ fn node_that_could_not_save_a_revocation_does_not_accept_the_key_after_a_crash()
     let unwritable = Unwritable::make(&changes)?;
     let revoke = ["revoke", "key", "stolen", "--yes", "--jq", ".awaited"];
     // A node that has confirmed the revocation gets no more time.
-    if home.run(revoke)?.expect(0)?.text().contains("node-3") {
+    let revoked = home.run(revoke)?;
+    let is_awaited = revoked.text().contains("node-3");
+    revoked.expect(if is_awaited { 6 } else { 0 })?;
+    if is_awaited {
         ensure!(polls().any(|()| marker.exists()), "the copy is not marked");
     }
     for node in [third, first, second] {

@@ -35,6 +35,14 @@ fn run(home: &Home, context: &str, command: &str) -> Result<()> {
     Ok(())
 }
 
+/// Revokes a key while other members may be down, or not connected yet. The command then exits with 6.
+fn revoke(home: &Home, context: &str, key: &str) -> Result<()> {
+    let ran = home.run(["--context", context, "revoke", "key", key, "--yes"])?;
+    let is_awaited = ran.text().contains("pending on");
+    ran.expect(if is_awaited { 6 } else { 0 })?;
+    Ok(())
+}
+
 fn key_file(home: &Home, key: &str) -> Result<String> {
     let path = home.path().join(format!("{key}.key"));
     Ok(path
@@ -89,7 +97,7 @@ fn restored_only_voter(home: &Home) -> Result<NodeProcess> {
     assert_eq!(seeds.trim(), second.mesh_address()?);
     save(home, "node-1")?;
     let first = start(home, "node-1")?;
-    run(home, "dev", "revoke key stolen --yes")?;
+    revoke(home, "dev", "stolen")?;
     create_key(home, "dev", "later")?;
     // The first node may not have met the second again, and then does not wait for it.
     let whoami = ["whoami", "--api-key-file", &key_file(home, "later")?];
@@ -121,7 +129,7 @@ fn member_that_returns_after_a_restore_brings_its_revocations() -> Result<()> {
     for number in 0..12 {
         create_key(&home, "dev", &format!("alone-{number}"))?;
     }
-    run(&home, "dev", "revoke key alone-0 --yes")?;
+    revoke(&home, "dev", "alone-0")?;
     let _second = start(&home, "node-2")?;
     check_keys(&home, "node-2", "later", "stolen")?;
     let alone = key_file(&home, "alone-1")?;
@@ -156,7 +164,7 @@ fn intact_voter_and_two_restored_ones_keep_the_revocations_of_both_sides() -> Re
         saved.push((name, start(&home, name)?));
         until_healthy(&home, "node-3")?;
     }
-    run(&home, "node-3", "revoke key stolen --yes")?;
+    revoke(&home, "node-3", "stolen")?;
     create_key(&home, "node-3", "later")?;
     until_key_is_saved(&data(&home, "node-3"), "later")?;
     third.kill()?;
@@ -165,11 +173,7 @@ fn intact_voter_and_two_restored_ones_keep_the_revocations_of_both_sides() -> Re
         restore(&home, name)?;
     }
     let _restored = [start(&home, "node-1")?, start(&home, "node-2")?];
-    run(
-        &home,
-        leader(&home, &["dev", "node-2"])?,
-        "revoke key leaked --yes",
-    )?;
+    revoke(&home, leader(&home, &["dev", "node-2"])?, "leaked")?;
     let _third = start(&home, "node-3")?;
     for context in ["node-3", "dev", "node-2"] {
         eventually(&home, context, &["apikey", "list"], |keys| {

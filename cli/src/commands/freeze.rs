@@ -8,7 +8,11 @@ use caxton_api::{
 };
 use reqwest::Method;
 
-use super::{App, confirm::Question, revoke::members};
+use super::{
+    App,
+    confirm::Question,
+    revoke::{members, require_confirmed},
+};
 use crate::{
     args::Freeze,
     client::{Client, Request},
@@ -55,7 +59,7 @@ pub(super) async fn lift(app: &App) -> Result<Exit, CliError> {
     let request = Request::new(Method::DELETE, paths::FREEZE);
     let changed: Frozen = client.call(request).await?;
     let confirmed = changed.effective_on.clone();
-    let exit = show(app, &client, changed).await?;
+    let exit = show(app, &client, changed).await;
     // Whoever may not read the checks gets no hint.
     let checks = client
         .call::<Page<NodeChecks>>(Request::get(paths::CHECKS))
@@ -70,7 +74,7 @@ pub(super) async fn lift(app: &App) -> Result<Exit, CliError> {
             app.terminal.hint(&format!("{name} stays frozen\n  next  sudo caxton --local DATA agent unfreeze    on its machine"));
         }
     }
-    Ok(exit)
+    exit
 }
 
 /// Shows the actual state, and of the response to a change only the members that have confirmed it.
@@ -80,17 +84,15 @@ async fn show(app: &App, client: &Client, changed: Frozen) -> Result<Exit, CliEr
     now.awaited = changed.awaited;
     app.terminal
         .item_as(&shapes::FREEZE, &now, |_| report(&now))?;
-    if now.frozen && !now.awaited.is_empty() {
-        app.terminal.hint(
-            "  pending members get the freeze by gossip, and run programs until then\n  next  sudo caxton --local DATA agent freeze --all --yes    on each of them",
-        );
-    }
     if now.frozen {
         let undo = undo(&now, app.global.local.as_deref());
         app.terminal
             .hint(&format!("  next  {undo}    once the cause is gone"));
+        let local = "run on each of them: sudo caxton --local DATA agent freeze --all --yes";
+        return require_confirmed("the freeze", &now.awaited).map_err(|error| error.fix(local));
     }
-    Ok(Exit::Ok)
+    require_confirmed("the end of the freeze", &now.awaited)
+        .map_err(|error| error.command("caxton cluster members"))
 }
 
 /// Shows on standard error since when, by whom and why the programs are frozen.

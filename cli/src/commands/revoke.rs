@@ -258,19 +258,35 @@ async fn revoke(
         .item_as(&shapes::ACCESS_REVOCATION, &row(&revoked), |_| {
             summary(&revoked)
         })?;
-    if !revoked.awaited.is_empty() {
-        app.terminal.hint(
-            "  pending members get the revocation by gossip, and accept what is revoked until then\n  next  caxton cluster members    check that they are alive",
-        );
-    }
     let undo = match revoked.kind.as_str() {
-        "operator" => format!("caxton operator reinstate {}", revoked.id),
-        "agent" => format!("caxton agent reinstate {}", shell_word(&revoked.id)),
-        _ => return Ok(Exit::Ok),
+        "operator" => Some(format!("caxton operator reinstate {}", revoked.id)),
+        "agent" => Some(format!(
+            "caxton agent reinstate {}",
+            shell_word(&revoked.id)
+        )),
+        _ => None,
     };
-    app.terminal
-        .hint(&format!("  undo  {}", sanitize(&undo, false)));
-    Ok(Exit::Ok)
+    if let Some(undo) = undo {
+        app.terminal
+            .hint(&format!("  undo  {}", sanitize(&undo, false)));
+    }
+    require_confirmed("the revocation", &revoked.awaited)
+        .map_err(|error| error.command("caxton cluster members"))
+}
+
+/// The exit of a stored change, which is done only if no member is `awaited`.
+///
+/// # Errors
+/// Members have not confirmed it, and may still decide by the previous state.
+pub(super) fn require_confirmed(change: &str, awaited: &[String]) -> Result<Exit, CliError> {
+    if awaited.is_empty() {
+        return Ok(Exit::Ok);
+    }
+    let what = format!("{change} is stored, but not in force on every member");
+    let members = sanitize(&awaited.join(", "), false);
+    Err(CliError::new(&explain::NO_NODE, Exit::Unreachable, what).why(format!(
+        "no confirmation from {members}: a member uses the previous state until the others reach it"
+    )))
 }
 
 /// The fields of the output. `kind` is renamed to `what`, because documents have their own `kind`.

@@ -118,5 +118,6 @@ fn report(app: &App, what: &str, terminated: &Terminated) -> Result<Exit, CliErr
     })?;
     app.terminal
         .hint("  devices can open new sessions; caxton agent revoke prevents that");
-    Ok(Exit::Ok)
+    super::revoke::require_confirmed("the termination", &terminated.awaited)
+        .map_err(|error| error.command("caxton cluster members"))
 }

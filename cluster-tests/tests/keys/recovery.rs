@@ -31,7 +31,7 @@ async fn last_control_node_continues_with_its_ca_keys_and_devices() -> Result<()
     site.kill(2)?;
     site.until(
         1,
-        "caxton revoke key stolen --yes; caxton agent kv set echo total 7",
+        "caxton revoke key stolen --yes || test $? = 6; caxton agent kv set echo total 7",
     )?;
     site.kill(1)?;
     let recover = "caxton cluster recover --data node-3";

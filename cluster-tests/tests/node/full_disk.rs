@@ -99,7 +99,8 @@ fn key_is_revoked_on_all_nodes_although_the_leader_cannot_write() -> Result<()> 
         &mut fs::File::create(&filler)?,
     );
     ensure!(filled.is_err_and(|error| error.kind() == io::ErrorKind::StorageFull));
-    let awaited = until("caxton --context node-2 revoke key stolen --yes --jq .awaited")?;
+    let awaited =
+        until("caxton --context node-2 revoke key stolen --yes --jq .awaited || test $? = 6")?;
     // A node that has confirmed the revocation gets no more time.
     for (index, name) in ["node-1", "node-2", "node-3"].into_iter().enumerate() {
         if awaited.contains(name) {

@@ -157,7 +157,8 @@ async fn restrictions_are_accepted_while_the_node_of_an_agent_is_down() -> Resul
         // A repeated freeze changes nothing, and still names the member.
         "agent freeze --all --yes",
     ] {
-        let text = through(&home, "dev", command)?.unwrap_or_default();
+        let arguments = ["--context", "dev"].into_iter().chain(command.split(' '));
+        let text = home.run(arguments)?.expect(6)?.text();
         ensure!(text.contains("pending on    node-2"), "{command}: {text}");
     }
     let block = fill(paths::TENANT_BLOCK, &["default"]);
@@ -190,7 +191,10 @@ async fn freeze_applies_on_a_node_that_cannot_save_it() -> Result<()> {
     })
     .await?;
     let unwritable = Unwritable::make(&changes)?;
-    ensure!(through(&home, "dev", "agent freeze --all --yes")?.is_some());
+    let frozen = home.run(["--context", "dev", "agent", "freeze", "--all", "--yes"])?;
+    // The failed write can delay the confirmation of the second node.
+    let is_awaited = frozen.text().contains("pending on");
+    frozen.expect(if is_awaited { 6 } else { 0 })?;
     until("the second node is frozen", async || {
         let text = through(&home, "node-2", "api GET /api/v1/freeze")?;
         Ok(text.filter(|text| text.contains(r#""frozen":true"#)))
