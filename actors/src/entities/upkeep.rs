@@ -70,11 +70,10 @@ impl Gateway {
                 port.request_eviction();
             }
         }
-        if shard.home.is_open()
-            && !shard.is_moving()
-            && !self.is_draining()
-            && let Err(error) = self.read_indexes(shard)
-        {
+        if !shard.home.is_open() || shard.is_moving() || self.is_draining() {
+            let cursors = shard.entities.cursors.lock();
+            (cursors.unwrap_or_else(PoisonError::into_inner).pauses).interrupt();
+        } else if let Err(error) = self.read_indexes(shard) {
             // The ledger reports its failure, and the next tick reads the same pages.
             tracing::debug!(shard = %shard.address, %error, "the indexes of entities were not read");
         }
@@ -94,7 +93,8 @@ impl Gateway {
         let usable = (version.entities).filter(|_| shard.desired() == Desired::Running && !is_held);
         let never_expire = (version.entities).is_some_and(|terms| terms.expire_after_ms.is_none());
         let is_paused = usable.is_none() && !never_expire;
-        cursors.pauses.note(self, shard, is_paused, now_ms)?;
+        let usable_every_ms = (usable.as_ref().filter(|_| !never_expire)).map(use_stored_every_ms);
+        (cursors.pauses).note(self, shard, is_paused, usable_every_ms, now_ms)?;
         let Some(terms) = &usable else {
             return Ok(());
         };

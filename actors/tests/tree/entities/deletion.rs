@@ -176,6 +176,43 @@ async fn only_entities_without_use_and_timers_expire() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn time_in_which_the_node_is_down_does_not_count_towards_expiry() {
+    const HOUR_S: i64 = 3_600;
+    let terms = |hours: u64| EntityTerms {
+        expire_after_ms: Some(hours * 3_600_000),
+        ..BRIEF
+    };
+    let mut site = Site::new(terms(10)).await;
+    site.deploy_with("acme/plain", 1, Some(terms(1))).await;
+    site.count("ann").await;
+    site.all_evicted().await;
+    let shard = site.shard("ann").id;
+    until("the shard has stored that it is usable", || {
+        !site.store.kv_keys(shard, "", None, 9).unwrap().is_empty()
+    })
+    .await;
+    site.tree.stop(Duration::from_secs(60)).await;
+    site.advance_clock(100 * HOUR_S);
+    site.restart().await;
+    // Each round takes three hours. Two expiries in another agent enclose a whole round of the upkeep.
+    let gateway = &site.tree.gateway;
+    let other = gateway.routes().get(&"acme/plain".parse().unwrap());
+    let other = other.unwrap();
+    for _ in 0..2 {
+        site.run("plain/bob", &[add("n")], AtLeastOnce).await;
+        until("it is evicted", || {
+            gateway.entity_summary(&other).active == 0
+        })
+        .await;
+        site.advance_clock(3 * HOUR_S);
+        until("it expires", || gateway.entity_summary(&other).count == 0).await;
+    }
+    assert_eq!(site.ids(), ["ann"]);
+    site.advance_clock(9 * HOUR_S);
+    until("it expires", || site.ids().is_empty()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn time_of_a_stop_or_revocation_does_not_count_towards_expiry() {
     let terms = EntityTerms {
         expire_after_ms: Some(3_600_000),
