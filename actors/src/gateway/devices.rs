@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use super::{Accepted, AgentPort, Gateway, Prepared, Refusal};
 use crate::{
     agent::{AgentMessage, failure_in},
-    envelope::{CALLERS_MAX, Delivery, Envelope},
+    envelope::{CALLERS_MAX, Envelope},
     labels,
     new_message::NewMessage,
     ports::{Acceptance, CallFailure, CallResult, LedgerError, Mark},
@@ -79,7 +79,7 @@ impl Gateway {
         self.commit_for(from, envelope, cause, false).await
     }
 
-    /// Sends the request of a call, which is never durable.
+    /// Sends the request of a call. A durable one is handled also if the call ends first; its reply is then dropped.
     ///
     /// # Errors
     /// The request was refused, or its receiver waits for `cause`.
@@ -111,11 +111,7 @@ impl Gateway {
         }
         let id = self.parts().ids.message();
         let label = labels::of_call(&from.address, id);
-        (request.id, request.reply_with, request.delivery) = (
-            Some(id),
-            Some(Arc::clone(&label)),
-            Some(Delivery::AtMostOnce),
-        );
+        (request.id, request.reply_with) = (Some(id), Some(Arc::clone(&label)));
         let call = OpenCall {
             reply: from
                 .awaiting

@@ -68,7 +68,8 @@ async fn programs_share_the_messages_and_each_entity_keeps_its_order() -> Result
             send(&mut sender, entity, content).await?;
         }
     }
-    let refused = sender.ask("default/pool/job-0", "now").await?;
+    let message = json!({"to": "default/pool/job-0", "delivery": "at-most-once"});
+    let refused = (sender.request(json!({"type": "ask", "message": message}))).await?;
     assert_eq!(refused["kind"], "offline");
     until("the waiting entities have left memory", async || {
         let shown = node.json("agent show pool")?;

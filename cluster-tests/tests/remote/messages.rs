@@ -186,7 +186,8 @@ async fn messages_for_an_offline_device_are_counted_and_bounded() -> Result<()> 
         assert_eq!(sender.request(send.clone()).await?["type"], "sent");
     }
     // The actor refuses this after it has counted the others.
-    assert_eq!(sender.ask("laptop", "there?").await?["kind"], "offline");
+    let ask = json!({"type": "ask", "message": {"to": "laptop", "delivery": "at-most-once"}});
+    assert_eq!(sender.request(ask).await?["kind"], "offline");
     assert_eq!(sender.request(send.clone()).await?["kind"], "busy");
     let is_shown = async || Ok((node.json("agent show laptop")?["mailbox"] == ROOM).then_some(()));
     until("the count of waiting messages", is_shown).await?;
@@ -237,7 +238,7 @@ async fn failures_are_answered_retried_and_dead_lettered_and_keys_deduplicate() 
         (None, "out-of-time"),
     ] {
         sender
-            .write(json!({"type": "ask", "message": {"to": "robot", "content": kind}}))
+            .write(json!({"type": "ask", "message": {"to": "robot", "content": kind, "delivery": "at-most-once"}}))
             .await?;
         let message = receiver.receive().await?;
         assert_eq!(message["content"], kind);
@@ -284,6 +285,23 @@ async fn failures_are_answered_retried_and_dead_lettered_and_keys_deduplicate() 
         dead_lettered = until("a dead letter", letters) => dead_lettered,
         failed = fail => failed,
     }
+}
+
+#[tokio::test]
+async fn request_of_a_call_is_durable_and_waits_for_a_stopped_agent() -> Result<()> {
+    let node = Single::start(&[])?;
+    node.run("agent deploy demo:script")?;
+    node.run("agent stop script")?;
+    let device = node.connected("laptop").await?;
+    let mut program = device.program().await?;
+    let ask =
+        json!({"type": "ask", "message": {"to": "script", "content": "add n"}, "timeout_ms": 100});
+    assert_eq!(program.request(ask).await?["kind"], "no-reply");
+    node.run("agent start script")?;
+    let reply = program.ask("script", "add n").await?;
+    assert_eq!(reply["message"]["content"], "2", "{reply}");
+    assert_eq!(node.run("message dead-letters list -o name")?.text(), "");
+    Ok(())
 }
 
 #[tokio::test]

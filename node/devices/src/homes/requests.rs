@@ -293,10 +293,12 @@ impl Devices {
         let cause = message
             .cause
             .and_then(|id| locked(&presence.state).delivered(id));
-        Ok((
-            new_message(message, &port.address, None, performative, self.now_ms())?,
-            cause,
-        ))
+        let is_durable = message.is_durable();
+        let mut message = new_message(message, &port.address, None, performative, self.now_ms())?;
+        if is_durable && cause.is_none() {
+            message.delivery = Some(Delivery::AtLeastOnce);
+        }
+        Ok((message, cause))
     }
 
     async fn send_message(
@@ -317,11 +319,7 @@ impl Devices {
                 "a message with a `key` is durable: omit `delivery`",
             ));
         }
-        let is_durable = message.is_durable();
         let (mut message, cause) = self.outside(presence, message, Performative::Inform)?;
-        if is_durable && cause.is_none() {
-            message.delivery = Some(Delivery::AtLeastOnce);
-        }
         // Its reply can be faster than the program's `listen`.
         locked(&presence.state).expect_listener();
         message.id = key
@@ -358,12 +356,6 @@ impl Devices {
                 format!("`timeout_ms` must be 1 to {CALL_TIMEOUT_MS_MAX}"),
             )
         })?;
-        if message.delivery.as_deref() == Some("at-least-once") {
-            return Err(Invalid::new(
-                "invalid",
-                "`ask` is never durable: use `send` with `reply_with`, and receive the reply as a message",
-            ));
-        }
         let (request, cause) = self.outside(presence, message, Performative::Request)?;
         let timeout_ms = request.reply_by.map_or(timeout_ms, |due| {
             timeout_ms.min(due.saturating_sub(self.now_ms()))

@@ -102,7 +102,7 @@ async def test_refused_requests_have_a_kind(node: Node, bystander: Session) -> N
         await listen(silent)
         assert await refusal(bystander.ask({"to": silent.identity.agent}, timeout_ms=100)) == "no-reply"
     await node.await_state(silent, None)
-    assert await refusal(bystander.ask({"to": silent.identity.agent})) == "offline"
+    assert await refusal(bystander.ask({"to": silent.identity.agent, "delivery": "at-most-once"})) == "offline"
     assert await refusal(bystander.send({"to": "nobody"})) == "unknown-receiver"
     for message in {}, {"to": "echo", "performative": "shout"}, {"to": "echo", "content_base64": "?"}, {"to": 7}:
         assert await refusal(bystander.send(message)) == "invalid"
