@@ -39,12 +39,12 @@ def serving(server: Device, handler: Callable[[Incoming], str | None]) -> Iterat
 
     def handle(message: Incoming) -> str | None:
         is_listening.set()
-        return None if message.durable else handler(message)
+        return None if message.content == b"probe" else handler(message)
 
     with ThreadPoolExecutor() as threads:
         served = threads.submit(server.agent.serve, handle)
         with server.agent:
-            server.agent.send(server.name, durable=True)
+            server.agent.send(server.name, "probe")
             assert is_listening.wait(30)
             yield
         served.result()

@@ -37,7 +37,7 @@ fn with_server(
     let (listening, is_listening) = mpsc::channel();
     let served = thread::spawn(move || {
         shared.serve(|message| {
-            if message.is_durable {
+            if message.content == b"probe" {
                 listening.send(()).expect("the test waits");
                 return Ok(());
             }
@@ -45,7 +45,7 @@ fn with_server(
         })
     });
     let agent = asking.connect();
-    agent.send(&serving.name, Outgoing::default().durable(true))?;
+    agent.send(&serving.name, "probe")?;
     is_listening
         .recv_timeout(TIMEOUT)
         .expect("the server receives a message");
