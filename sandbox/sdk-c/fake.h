@@ -72,7 +72,7 @@ void fake_on_ask(const char *receiver, fake_response_t (*responder)(const caxton
 size_t fake_asked_len(void);
 const caxton_outgoing_t *fake_asked(size_t index);
 
-// The default is true, as on a node. Without a journal the limits are lower, and no message is a run.
+// The default is true, as on a node. Without a journal no message is a run, and the fake has lower limits.
 void fake_set_journal(bool has_journal);
 // Resolves the promise with this name in each run, this long after its start. A wait only for other promises fails the
 // reaction with `stuck`, even if the program takes the error.

@@ -118,7 +118,7 @@ export interface NodeOptions {
   topics?: string[];
   /** The start of the clock for timers. The default is the present. */
   now?: Date;
-  /** The default is `true`, as on a node. Without a journal the limits are lower, and no message is a run. */
+  /** The default is `true`, as on a node. Without a journal no message is a run, and the fake has lower limits. */
   journal?: boolean;
   /** Denies a call by throwing `Denied`. */
   rule?: (call: Call) => void;

@@ -119,8 +119,8 @@ impl Node {
         self.state.borrow_mut().conversations.declared.push(known);
     }
 
-    /// The default is `true`, as on a node. Without a journal the limits are lower, and no message is a run. The fake
-    /// node stores no results of HTTP requests, models and tools.
+    /// The default is `true`, as on a node. Without a journal no message is a run, and the fake has lower limits. It
+    /// stores no results of HTTP requests, models and tools.
     pub fn set_journal(&self, has_journal: bool) {
         self.state.borrow_mut().limits.has_journal = has_journal;
     }

@@ -58,7 +58,7 @@ class Node(Outside):
     `services` are the agents that `find` returns, `environment` the agent's only variables, `protocols` the protocols
     that the agent declares, `topics` the topics of its deployment, and `now` the start of the clock for timers, by
     default the present. `rule` may raise `Denied` for a call about authority. `Outside` has the methods for HTTP,
-    secrets, tools and models. With `journal=False` the limits are lower, and no message is a run.
+    secrets, tools and models. With `journal=False` no message is a run, and the fake has lower limits.
     """
 
     def __init__(
