@@ -66,7 +66,12 @@ async fn deploy_repeatedly(operator: &Operator, first: &str, second: &str) -> Re
         for (wasm, why) in failing_versions()? {
             wait_for_progress(operator).await?;
             let program = operator.upload(wasm).await?;
-            let error = operator.run(AGENT, &program).await.unwrap_err();
+            // One of them loops until this limit.
+            let failing = Deployment {
+                limits: BTreeMap::from([("cpu".to_owned(), 1_000)]),
+                ..deployment(&program)
+            };
+            let error = operator.deploy(AGENT, &failing).await.unwrap_err();
             assert_eq!(error.code, "CX0414", "{error}");
             assert!(format!("{error:?}").contains(why), "{why}: {error:?}");
             let agent = operator.agent(AGENT).await?;
