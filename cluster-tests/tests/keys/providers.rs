@@ -10,7 +10,7 @@ const RENEWED: &str = "test $(caxton security show --jq '.waiting_for | length')
 /// Where the keys are, by the names of their authorities.
 const CUSTODY: &str =
     r#"caxton security show --jq '.authorities[] | "\(.name): \(.custody)"' | sort -u"#;
-const CURL: &str = "curl -sf -m 60 $URL/health/live --cacert";
+const CURL: &str = "curl -sSf -m 60 $URL/health/live --cacert";
 
 fn check_life(provider: Provider, has_ml_dsa: bool) -> Result<()> {
     let mut site = Site::with(provider)?;

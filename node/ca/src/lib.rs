@@ -59,5 +59,5 @@ pub use replicated::{Files, are_plain, keys_of, write_files};
 pub use report::{AuthorityRow, CaReport, CertificateRow, ListRow};
 pub use revoke::{Lists, REASONS, Revoked, Which};
 pub use rotation::Rotation;
-pub use service::Chains;
+pub use service::{Chains, Members};
 pub use state::StateError;

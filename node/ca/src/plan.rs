@@ -10,18 +10,19 @@ use super::{
     folder::CaFolder,
     rotate::{emergency_reason, place},
     rotation::Rotation,
+    service::Members,
     state::seconds,
 };
 
 impl CaFolder {
-    /// The effect of a rotation; `removed` are the nodes that were members once.
+    /// The effect of a rotation.
     ///
     /// # Errors
     /// The rotation would be refused.
     pub fn plan_rotation(
         &self,
         rotation: &Rotation,
-        removed: &[String],
+        members: &Members,
         now: SystemTime,
     ) -> Result<DryRun, CaError> {
         let domain = self.trust_domain();
@@ -69,7 +70,7 @@ impl CaFolder {
                 return Ok(DryRun::unchanged("there is no older authority"));
             }
             Rotation::Retire => {
-                let behind = Vec::from_iter(self.behind(removed, now));
+                let behind = Vec::from_iter(self.behind(members, now));
                 let locked_out = if behind.is_empty() {
                     "every certificate was renewed".to_owned()
                 } else {

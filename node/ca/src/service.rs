@@ -2,7 +2,7 @@
 //! the authority.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     time::{Duration, SystemTime},
 };
 
@@ -20,6 +20,15 @@ use super::{
     rotate::emergency_reason,
     state::{Noted, seconds},
 };
+
+/// What a running cluster knows about its members, and the records of its authority do not.
+#[derive(Debug, Default)]
+pub struct Members {
+    /// The names of the nodes that were members once.
+    pub removed: Vec<String>,
+    /// The intermediate whose certificate each member uses, by the member's identity.
+    pub issuers: BTreeMap<String, String>,
+}
 
 /// Unexpired certificates of one operator, revoked or not: one for each machine and tool, and some spare. All operators
 /// and nodes share 32,768.
@@ -153,20 +162,20 @@ impl CaFolder {
     /// The revocation lists are too large for a trust bundle.
     pub fn report_of_cluster(
         &self,
-        removed: &[String],
+        members: &Members,
         now: SystemTime,
     ) -> Result<CaReport, CaError> {
         let mut report = self.report()?;
         if self.is_between() {
-            report.waiting_for = self.behind(removed, now).into_iter().collect();
+            report.waiting_for = self.behind(members, now).into_iter().collect();
         }
         Ok(report)
     }
 
     /// Identities with a valid certificate from an older intermediate and none from the newest. Members are
     /// included even if an emergency rotation revoked that intermediate: they have not received the newest root yet.
-    /// Nodes that were `removed` are not: their certificates from retired authorities are on no revocation list.
-    pub fn behind(&self, removed: &[String], now: SystemTime) -> BTreeSet<String> {
+    /// Nodes that were removed are not: their certificates from retired authorities are on no revocation list.
+    pub fn behind(&self, members: &Members, now: SystemTime) -> BTreeSet<String> {
         let newest = self.authority.mesh_intermediate().issuer_id().to_string();
         let web = self.authority.web_roots().iter();
         let web: Vec<String> = web.map(|root| root.issuer_id().to_string()).collect();
@@ -178,7 +187,7 @@ impl CaFolder {
         // Every authority that is still trusted has a list.
         let trusted: BTreeSet<String> = lists().map(|list| list.issuer().to_string()).collect();
         let cannot_renew = |noted: &Noted| {
-            let is_removed = |id: &SpiffeId| removed.iter().any(|name| name == id.name());
+            let is_removed = |id: &SpiffeId| members.removed.iter().any(|name| name == id.name());
             let id = noted.id.parse::<SpiffeId>();
             id.is_ok_and(|id| id.role() == Role::Operator || is_removed(&id))
         };
@@ -194,7 +203,11 @@ impl CaFolder {
             .partition(|noted| noted.issuer == newest);
         let mut behind: BTreeSet<String> = old.into_iter().map(|noted| noted.id.clone()).collect();
         for noted in new {
-            behind.remove(&noted.id);
+            // The response with the new certificate can be lost, and retiring the old authority would then lock the member out.
+            let in_use = members.issuers.get(&noted.id);
+            if in_use.is_none_or(|issuer| *issuer == newest) {
+                behind.remove(&noted.id);
+            }
         }
         behind
     }

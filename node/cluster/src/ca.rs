@@ -332,8 +332,8 @@ impl Ca {
 
     /// A report of the authority's certificates, keys and lists.
     pub async fn report(&self) -> Result<CaReport, CaServiceError> {
-        let removed = self.roster.lock().await.names(true);
-        self.work(move |folder, now| Ok(folder.report_of_cluster(&removed, now)?))
+        let members = self.members(&*self.roster.lock().await);
+        self.work(move |folder, now| Ok(folder.report_of_cluster(&members, now)?))
             .await
     }
 

@@ -37,6 +37,8 @@ pub const CA_FACT: &str = "ca";
 pub const DRAIN_FACT: &str = "draining";
 /// Fact with the mark of a node's cluster state.
 pub(super) const STATE_FACT: &str = "state";
+/// Fact with the intermediate that has issued the certificate that a node uses.
+pub(super) const ISSUER_FACT: &str = "issuer";
 /// How often a node updates its facts.
 const PUBLISH_EVERY: Duration = Duration::from_secs(1);
 /// Delay before a state that could not be fetched or was refused is fetched from the same member again.
@@ -358,6 +360,10 @@ fn facts(context: &MemberContext) -> Facts {
         ),
     ]);
     facts.insert(STATE_FACT.to_owned(), cluster.state.borrow().mark());
+    let intermediate = context.identity.mesh_chain().into_iter().nth(1);
+    if let Some(issuer) = intermediate.and_then(|own| caxton_pki::IssuerId::of(&own).ok()) {
+        facts.insert(ISSUER_FACT.to_owned(), issuer.to_string());
+    }
     if context.drain.is_on() {
         facts.insert(DRAIN_FACT.to_owned(), "1".to_owned());
     }

@@ -175,7 +175,10 @@ pub(super) fn rotate(
         _ => open(app, dir, from)?,
     };
     if app.global.is_dry_run {
-        return show_plan(app, ca.plan_rotation(&rotation, &[], now));
+        return show_plan(
+            app,
+            ca.plan_rotation(&rotation, &security::Members::default(), now),
+        );
     }
     show(
         app,

@@ -1,6 +1,7 @@
 //! Renewal, revocation and rotation, and the founding of a cluster.
 
 use super::*;
+use crate::Members;
 
 #[test]
 fn certificate_is_renewed_only_when_due() {
@@ -193,7 +194,11 @@ fn emergency_rotation_ends_by_revoking_the_older_authorities() {
     }
     ca.begin_emergency("a laptop is lost", now()).unwrap();
     assert!(ca.begin_emergency("again", now()).is_err());
-    let behind = |ca: &CaFolder| ca.behind(&[], now()).into_iter().collect::<Vec<_>>();
+    let behind = |ca: &CaFolder| {
+        ca.behind(&Members::default(), now())
+            .into_iter()
+            .collect::<Vec<_>>()
+    };
     assert_eq!(behind(&ca), ["spiffe://test.example/node/n1"]);
     assert_eq!(verdict(&folder, &old, now()), Vec::<String>::new());
     drop(ca);
@@ -222,14 +227,34 @@ fn intermediate_is_due_for_rotation_at_half_its_lifetime() {
 }
 
 #[test]
+fn rotation_waits_until_a_member_uses_the_certificate_that_was_issued_to_it() {
+    let root = TempDir::new().unwrap();
+    let mut ca = create(&root.path().join("ca")).unwrap();
+    let id = "spiffe://test.example/node/n1";
+    let using_newest = |ca: &CaFolder| {
+        let issuer = ca.authority.mesh_intermediate().issuer_id();
+        Members {
+            issuers: [(id.to_owned(), issuer.to_string())].into(),
+            ..Members::default()
+        }
+    };
+    issue(&mut ca, "n1", &root.path().join("first"));
+    let before = using_newest(&ca);
+    ca.rotate_intermediate(now()).unwrap();
+    issue(&mut ca, "n1", &root.path().join("lost"));
+    assert_eq!(Vec::from_iter(ca.behind(&before, now())), [id]);
+    assert_eq!(ca.behind(&using_newest(&ca), now()).len(), 0);
+}
+
+#[test]
 fn rotation_does_not_wait_for_revoked_certificates() {
     let root = TempDir::new().unwrap();
     let mut ca = create(&root.path().join("ca")).unwrap();
     issue(&mut ca, "n1", &root.path().join("n1"));
     ca.rotate_intermediate(now()).unwrap();
-    assert_eq!(ca.behind(&[], now()).len(), 1);
+    assert_eq!(ca.behind(&Members::default(), now()).len(), 1);
     ca.revoke(Which::Node("n1"), "superseded", now()).unwrap();
-    assert_eq!(ca.behind(&[], now()).len(), 0);
+    assert_eq!(ca.behind(&Members::default(), now()).len(), 0);
 }
 
 #[test]
@@ -242,8 +267,12 @@ fn rotation_does_not_wait_for_removed_nodes_of_retired_authorities() {
     ca.retire(now()).unwrap();
     ca.rotate_intermediate(now()).unwrap();
     ca.revoke_member("n1", now()).unwrap();
-    assert_eq!(ca.behind(&[], now()).len(), 1);
-    assert_eq!(ca.behind(&["n1".to_owned()], now()).len(), 0);
+    assert_eq!(ca.behind(&Members::default(), now()).len(), 1);
+    let members = Members {
+        removed: vec!["n1".to_owned()],
+        ..Members::default()
+    };
+    assert_eq!(ca.behind(&members, now()).len(), 0);
 }
 
 #[test]
@@ -253,10 +282,10 @@ fn rotation_does_not_wait_for_operators_of_revoked_authorities() {
     let request = CertificateRequest::of_own(&MlDsa87Key::generate().unwrap());
     ca.issue_operator(&request, "ada", 30 * DAY, now()).unwrap();
     ca.begin_emergency("a key is lost", now()).unwrap();
-    assert_eq!(ca.behind(&[], now()).len(), 1);
+    assert_eq!(ca.behind(&Members::default(), now()).len(), 1);
     ca.disown_former(now()).unwrap();
     ca.rotate_intermediate(now()).unwrap();
-    assert_eq!(ca.behind(&[], now()).len(), 0);
+    assert_eq!(ca.behind(&Members::default(), now()).len(), 0);
 }
 
 #[test]

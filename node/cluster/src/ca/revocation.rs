@@ -124,11 +124,11 @@ impl Ca {
     /// Sets the lifetime of revocation lists, and publishes new ones.
     pub async fn set_list_lifetime(&self, lifetime: Duration) -> Result<CaReport, CaServiceError> {
         let roster = self.roster.lock().await;
-        let removed = roster.names(true);
+        let members = self.members(&roster);
         let report = self
             .work(move |folder, now| {
                 folder.set_list_lifetime(lifetime, now)?;
-                Ok(folder.report_of_cluster(&removed, now)?)
+                Ok(folder.report_of_cluster(&members, now)?)
             })
             .await?;
         self.publish_state(&roster).await?;

@@ -8,11 +8,12 @@ use std::{
 
 use caxton_api::types::DryRun;
 use caxton_audit::EventType;
-use caxton_ca::{CaReport, Rotation};
+use caxton_ca::{CaReport, Members, Rotation};
 use caxton_mesh::membership::State as Liveness;
 use tokio::time::Instant;
 
 use super::{Ca, CaServiceError};
+use crate::{maintenance::ISSUER_FACT, roster::Roster};
 
 /// The name of the authority in the audit log.
 const AUTHORITY: &str = "authority";
@@ -43,7 +44,7 @@ impl Ca {
     ) -> Result<CaReport, CaServiceError> {
         self.check_clock()?;
         let roster = self.roster.lock().await;
-        let (shown, removed) = (rotation.to_string(), roster.names(true));
+        let (shown, members) = (rotation.to_string(), self.members(&roster));
         let report = self
             .work(move |folder, now| {
                 match &rotation {
@@ -51,7 +52,7 @@ impl Ca {
                     Rotation::Emergency(reason) => folder.begin_emergency(reason, now)?,
                     other => drop(folder.rotate(other, now)?),
                 }
-                Ok(folder.report_of_cluster(&removed, now)?)
+                Ok(folder.report_of_cluster(&members, now)?)
             })
             .await?;
         *self.progress() = RotationProgress::default();
@@ -67,8 +68,8 @@ impl Ca {
     /// The effect of [`Self::rotate`].
     pub async fn plan_rotation(&self, rotation: Rotation) -> Result<DryRun, CaServiceError> {
         self.check_clock()?;
-        let removed = self.roster.lock().await.names(true);
-        self.work(move |folder, now| Ok(folder.plan_rotation(&rotation, &removed, now)?))
+        let members = self.members(&*self.roster.lock().await);
+        self.work(move |folder, now| Ok(folder.plan_rotation(&rotation, &members, now)?))
             .await
     }
 
@@ -102,7 +103,7 @@ impl Ca {
         if has_new_lists || is_due() {
             self.publish_state(&roster).await?;
         }
-        let removed = roster.names(true);
+        let members = self.members(&roster);
         let failed = || {
             self.failed_rotation
                 .lock()
@@ -121,7 +122,7 @@ impl Ca {
                 Ok(AuthorityStatus {
                     rotated,
                     is_emergency: folder.is_emergency(),
-                    behind: folder.is_between().then(|| folder.behind(&removed, now)),
+                    behind: folder.is_between().then(|| folder.behind(&members, now)),
                 })
             })
             .await;
@@ -198,6 +199,20 @@ impl Ca {
             "the older authorities are no longer trusted"
         );
         Ok(true)
+    }
+
+    /// The removed members, and the intermediates that the others say they use.
+    pub(super) fn members(&self, roster: &Roster) -> Members {
+        let view = self.mesh().map(|mesh| mesh.view().borrow().clone());
+        let known = view.iter().flat_map(|view| view.members.iter());
+        let issuers = known.filter_map(|member| {
+            let issuer = member.facts.get(ISSUER_FACT)?.clone();
+            Some((self.id(&member.name).ok()?.to_string(), issuer))
+        });
+        Members {
+            removed: roster.names(true),
+            issuers: issuers.collect(),
+        }
     }
 
     /// The identities of members that are up.
