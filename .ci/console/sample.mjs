@@ -17,8 +17,7 @@ export async function furnish(cluster) {
   await deploy("billing", "script", { limits, environment: { CURRENCY: "EUR" } });
   await cluster.api("PUT", "/policies/shop", { text: POLICY }, { key: keys.ada });
   const order = await until("an order passes through all agents", async () => {
-    // A durable message to another partition has no parent span.
-    const sent = await cluster.send("shop/orders", ORDER, { delivery: "at-most-once" });
+    const sent = await cluster.send("shop/orders", ORDER);
     return sent.answer?.content.endsWith("confirmed") && !sent.answer.content.includes("error") && sent;
   });
   return { keys, order };

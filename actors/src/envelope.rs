@@ -87,12 +87,12 @@ vocabulary!(
 );
 
 /// The position of a message in a W3C trace.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TraceParent {
     /// The trace it belongs to.
     pub trace: TraceId,
-    /// The span that caused it; 0 for none.
-    pub span: u64,
+    /// The message whose handling caused it.
+    pub cause: Option<MessageId>,
 }
 
 /// An amount of a run's budget.

@@ -57,7 +57,7 @@ pub(crate) fn envelope(id: Uuid, from: &str, to: &str) -> Envelope {
         budget: None,
         trace: TraceParent {
             trace: TraceId::from_u128(1).expect("not zero"),
-            span: 0,
+            cause: None,
         },
     }
 }

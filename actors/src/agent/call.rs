@@ -298,9 +298,7 @@ impl<'a> Caller<'a> {
             writes.extend([call.write(Outcome::Sent)]);
         }
         let envelope = Arc::clone(&prepared.envelope);
-        let sent = gateway
-            .send_call(port, prepared, Some(self.handled.id), writes)
-            .await;
+        let sent = gateway.send_call(port, prepared, writes).await;
         let search = match sent {
             Ok(None) => Search::After(0),
             Ok(Some(acceptance)) if acceptance.duplicate => Search::Now,

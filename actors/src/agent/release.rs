@@ -84,7 +84,7 @@ impl Reacted {
         for ready in prepared {
             let acceptance = ready.durable_for().and_then(|_| acceptances.next());
             let envelope = Arc::clone(&ready.envelope);
-            if let Err(refusal) = gateway.dispatch(ready, acceptance, Some(cause), now) {
+            if let Err(refusal) = gateway.dispatch(ready, acceptance, now) {
                 refused.push(refused_message(envelope, &refusal));
             }
         }

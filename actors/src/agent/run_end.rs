@@ -318,9 +318,8 @@ impl Gateway {
                 )
             };
             if let Ok(prepared) = self.prepare_sent(port, handled, request, self.now())
-                && let Err(Refusal::NotDurable(error)) = self
-                    .send_call(port, prepared, Some(handled.id), Writes::new())
-                    .await
+                && let Err(Refusal::NotDurable(error)) =
+                    self.send_call(port, prepared, Writes::new()).await
             {
                 return Err(error);
             }

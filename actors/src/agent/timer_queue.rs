@@ -174,7 +174,7 @@ impl AgentState {
                 content: due.to_string().into_bytes().into(),
                 ..blank()
             };
-            messages.push((Arc::new(message), None));
+            messages.push(Arc::new(message));
         }
         let (mut edit, mut next_ms) = (timers.edit(now)?, schedules.next_ms);
         for (fired, (due_ms, name)) in timers
@@ -194,7 +194,8 @@ impl AgentState {
             message.trace.trace = cause
                 .message
                 .map_or_else(|| ids.trace(), |(_, trace)| trace);
-            messages.push((Arc::new(message), cause.message.map(|(id, _)| id)));
+            message.trace.cause = cause.message.map(|(id, _)| id);
+            messages.push(Arc::new(message));
         }
         schedules.writes.append(&mut edit.finish());
         if let Some(next_ms) = next_ms {
@@ -206,7 +207,7 @@ impl AgentState {
         }
         let settlement = Settlement {
             outgoing: (messages.iter())
-                .map(|(message, _)| (port.unit().id, Arc::clone(message)))
+                .map(|message| (port.unit().id, Arc::clone(message)))
                 .collect(),
             ..port.settlement(Mark::None, schedules.writes)
         };
@@ -221,8 +222,8 @@ impl AgentState {
             }
             written => written?,
         };
-        for (message, cause) in &messages {
-            gateway.record_accepted(message, &permit, *cause, gateway.now());
+        for message in &messages {
+            gateway.record_accepted(message, &permit, gateway.now());
         }
         if let Some(last) = accepted.last() {
             let fired = u64::try_from(messages.len()).unwrap_or(u64::MAX);

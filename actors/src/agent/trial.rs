@@ -162,7 +162,7 @@ impl Trial<'_> {
             budget: None,
             trace: TraceParent {
                 trace: self.ids.trace(),
-                span: 0,
+                cause: None,
             },
         };
         let mut next = instance.deliver(Arc::new(message));

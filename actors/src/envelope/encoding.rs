@@ -1,11 +1,11 @@
 //! The encoding of an envelope in stores and between nodes.
 //!
-//! postcard has no optional fields, and other values can follow an envelope. So `callers`, which came later, is a third variant of
-//! what was the option `delegated_token`: every other envelope has the same bytes as before.
+//! postcard has no optional fields, and other values can follow an envelope. So the callers, the budget and the cause are in further
+//! variants of what was the option `delegated_token`, and the envelopes of every release can be read.
 
 use std::sync::Arc;
 
-use caxton_capabilities::{Address, ConversationId, MessageId, Principal, TokenId};
+use caxton_capabilities::{Address, ConversationId, MessageId, Principal, TokenId, TraceId};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{Budget, Delivery, Envelope, Performative, Protocol, TraceParent, content_bytes};
@@ -16,6 +16,12 @@ enum Attached {
     Authority(Arc<[u8]>),
     Call(Option<Arc<[u8]>>, Vec<Address>),
     Budgeted(Option<Arc<[u8]>>, Vec<Address>, Option<Box<Budget>>),
+    Caused(
+        Option<Arc<[u8]>>,
+        Vec<Address>,
+        Option<Box<Budget>>,
+        MessageId,
+    ),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -39,20 +45,22 @@ struct Fields {
     tokens: Vec<TokenId>,
     behalf: Vec<Principal>,
     attached: Attached,
-    trace: TraceParent,
+    trace: TraceId,
+    /// Half of the id of the cause in the envelopes of Caxton 0.2, and otherwise 0.
+    _span: u64,
 }
 
 impl Serialize for Envelope {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let attached = match self.delegated_token.clone() {
-            authority if self.budget.is_some() => {
+        let attached = match (self.delegated_token.clone(), self.trace.cause) {
+            (authority, Some(cause)) => {
+                Attached::Caused(authority, self.callers.clone(), self.budget.clone(), cause)
+            }
+            (authority, None) if self.budget.is_some() || !self.callers.is_empty() => {
                 Attached::Budgeted(authority, self.callers.clone(), self.budget.clone())
             }
-            authority if !self.callers.is_empty() => {
-                Attached::Call(authority, self.callers.clone())
-            }
-            Some(authority) => Attached::Authority(authority),
-            None => Attached::Nothing,
+            (Some(authority), None) => Attached::Authority(authority),
+            (None, None) => Attached::Nothing,
         };
         let fields = (
             &self.id,
@@ -70,7 +78,7 @@ impl Serialize for Envelope {
             &self.tokens,
             &self.behalf,
             attached,
-            &self.trace,
+            (self.trace.trace, 0_u64),
         );
         fields.serialize(serializer)
     }
@@ -79,11 +87,14 @@ impl Serialize for Envelope {
 impl<'de> Deserialize<'de> for Envelope {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let fields = Fields::deserialize(deserializer)?;
-        let (delegated_token, callers, budget) = match fields.attached {
-            Attached::Nothing => (None, Vec::new(), None),
-            Attached::Authority(authority) => (Some(authority), Vec::new(), None),
-            Attached::Call(authority, callers) => (authority, callers, None),
-            Attached::Budgeted(authority, callers, budget) => (authority, callers, budget),
+        let (delegated_token, callers, budget, cause) = match fields.attached {
+            Attached::Nothing => (None, Vec::new(), None, None),
+            Attached::Authority(authority) => (Some(authority), Vec::new(), None, None),
+            Attached::Call(authority, callers) => (authority, callers, None, None),
+            Attached::Budgeted(authority, callers, budget) => (authority, callers, budget, None),
+            Attached::Caused(authority, callers, budget, cause) => {
+                (authority, callers, budget, Some(cause))
+            }
         };
         Ok(Self {
             id: fields.id,
@@ -103,7 +114,10 @@ impl<'de> Deserialize<'de> for Envelope {
             delegated_token,
             callers,
             budget,
-            trace: fields.trace,
+            trace: TraceParent {
+                trace: fields.trace,
+                cause,
+            },
         })
     }
 }
@@ -128,14 +142,22 @@ mod tests {
     }
 
     #[test]
-    fn callers_and_authority_are_read_as_written() {
+    fn callers_authority_and_cause_are_read_as_written() {
         for delegated_token in [None, Some(Arc::from([7]))] {
-            for callers in [vec![], vec!["acme/one".parse().unwrap()]] {
-                let written = Envelope {
+            let cause = Some(MessageId::from_uuid(Uuid::from_u128(2)));
+            let one = || vec!["acme/one".parse().unwrap()];
+            for (callers, cause) in [
+                (vec![], None),
+                (one(), None),
+                (vec![], cause),
+                (one(), cause),
+            ] {
+                let mut written = Envelope {
                     delegated_token: delegated_token.clone(),
                     callers,
                     ..envelope(Uuid::from_u128(1), "acme/one", "acme/two")
                 };
+                written.trace.cause = cause;
                 let bytes = postcard::to_allocvec(&(&written, 9_u8)).unwrap();
                 assert_eq!(postcard::from_bytes(&bytes), Ok((written, 9_u8)));
             }

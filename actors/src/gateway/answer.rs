@@ -52,7 +52,7 @@ fn answer_of_node(
         budget: None,
         trace: TraceParent {
             trace: asked.trace.trace,
-            span: span_of(asked.id),
+            cause: Some(asked.id),
         },
     }
 }
@@ -186,7 +186,7 @@ impl Gateway {
         let now = self.now();
         let authorized = self.route(&RouteRequest::of(envelope), now);
         let Ok((permit, to)) = authorized else { return };
-        self.record_accepted(envelope, &permit, Some(asked), now);
+        self.record_accepted(envelope, &permit, now);
         match to {
             Route::Runtime => {}
             Route::Edge(name) => {
@@ -294,17 +294,12 @@ impl Gateway {
             budget: None,
             trace: TraceParent {
                 trace: overdue.awaited.trace,
-                span: span_of(overdue.awaited.message),
+                cause: Some(overdue.awaited.message),
             },
         });
-        self.record_accepted(&envelope, &permit, Some(overdue.awaited.message), now);
+        self.record_accepted(&envelope, &permit, now);
         Some(envelope)
     }
-}
-
-/// The span of a message's handling: the low half of its id, which is random.
-pub(super) fn span_of(id: MessageId) -> u64 {
-    u64::try_from(id.uuid().as_u128() & u128::from(u64::MAX)).unwrap_or_default()
 }
 
 /// `{"error":…,"reason":…,"receiver":…}`, escaped according to RFC 8259.

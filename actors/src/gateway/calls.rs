@@ -7,7 +7,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use caxton_capabilities::{Address, MessageId, Principal};
+use caxton_capabilities::{Address, Principal};
 use tokio::{
     sync::{Notify, oneshot},
     time::Instant,
@@ -236,12 +236,11 @@ impl Gateway {
         &self,
         from: &AgentPort,
         mut request: Prepared,
-        cause: Option<MessageId>,
         writes: Writes,
     ) -> Result<Option<Acceptance>, Refusal> {
         let Some(stored) = request.stored() else {
             let now = request.at;
-            return self.dispatch(request, None, cause, now).map(|()| None);
+            return self.dispatch(request, None, now).map(|()| None);
         };
         request.is_awaited = false;
         let settled = from.home.ledger().settle(Settlement {
@@ -251,7 +250,7 @@ impl Gateway {
         let gateway = self.clone();
         let sent = self.0.tasks.spawn(async move {
             let acceptance = settled.await.map_err(Refusal::NotDurable)?.pop();
-            gateway.dispatch(request, acceptance, cause, gateway.now())?;
+            gateway.dispatch(request, acceptance, gateway.now())?;
             Ok(acceptance)
         });
         // The task fails only if the node stops.

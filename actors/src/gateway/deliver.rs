@@ -2,15 +2,12 @@
 
 use std::{sync::Arc, time::SystemTime};
 
-use caxton_capabilities::{
-    Address, AgentId, Allowed, MessageId, Permit, Principal, TokenId, Verified,
-};
+use caxton_capabilities::{Address, AgentId, Allowed, Permit, Principal, TokenId, Verified};
 use tokio::time::Instant;
 
 use super::{
     Home,
     admission::BusyWith,
-    answer::span_of,
     core::{Route, RouteRequest},
     handle::Gateway,
     order::{Accepted, Refusal},
@@ -141,7 +138,7 @@ impl Gateway {
             budget: None,
             trace: TraceParent {
                 trace: message.trace.unwrap_or_else(|| ids.trace()),
-                span: 0,
+                cause: None,
             },
         }
     }
@@ -254,7 +251,7 @@ impl Gateway {
         let Some((agent, envelope)) = prepared.stored() else {
             if let Destination::Remote(path) = prepared.to {
                 let (envelope, is_awaited) = (prepared.envelope, prepared.is_awaited);
-                self.record_accepted(&envelope, &prepared.permit, None, prepared.at);
+                self.record_accepted(&envelope, &prepared.permit, prepared.at);
                 return Box::pin(self.commit_remote(envelope, *path, is_awaited)).await;
             }
             return self.move_on(prepared, None);
@@ -311,7 +308,7 @@ impl Gateway {
         };
         // A durable message has been stored since.
         let now = acceptance.map_or(prepared.at, |_| self.now());
-        self.dispatch(prepared, acceptance, None, now)?;
+        self.dispatch(prepared, acceptance, now)?;
         Ok(accepted)
     }
 
@@ -323,7 +320,6 @@ impl Gateway {
         &self,
         prepared: Prepared,
         acceptance: Option<Acceptance>,
-        cause: Option<MessageId>,
         now: SystemTime,
     ) -> Result<(), Refusal> {
         let Prepared {
@@ -337,7 +333,8 @@ impl Gateway {
         if acceptance.is_some_and(|acceptance| acceptance.duplicate) {
             return Ok(()); // Delivered when it was first accepted.
         }
-        self.record_accepted(&envelope, &permit, cause, now);
+        self.record_accepted(&envelope, &permit, now);
+        let cause = envelope.trace.cause;
         if acceptance == Some(Acceptance::DEAD) {
             let reason = "the receiver was removed before the message was delivered".to_owned();
             self.record(&envelope, Step::DeadLettered { reason });
@@ -465,8 +462,8 @@ impl Gateway {
     }
 
     /// Traces the first part of a run, which stands for its whole stream. Clients read it from the run's log.
-    pub(crate) fn record_stream(&self, first: &Prepared, run: MessageId) {
-        self.record_accepted(&first.envelope, &first.permit, Some(run), first.at);
+    pub(crate) fn record_stream(&self, first: &Prepared) {
+        self.record_accepted(&first.envelope, &first.permit, first.at);
         self.record(&first.envelope, Step::Answered);
     }
 
@@ -532,7 +529,7 @@ impl Gateway {
             budget: message.authority.budget,
             trace: TraceParent {
                 trace: cause.trace.trace,
-                span: span_of(cause.id),
+                cause: Some(cause.id),
             },
         };
         // The request is not sent again, so its reply must not be lost.

@@ -76,7 +76,7 @@ impl Gateway {
         message: NewMessage,
     ) -> Result<Accepted, Refusal> {
         let envelope = self.envelope_for(from, cause, message);
-        self.commit_for(from, envelope, cause, false).await
+        self.commit_for(from, envelope, false).await
     }
 
     /// Sends the request of a call. A durable one is handled also if the call ends first; its reply is then dropped.
@@ -123,7 +123,7 @@ impl Gateway {
             callers,
             ..self.envelope_for(from, cause, request)
         };
-        let sent = self.commit_for(from, envelope, cause, true).await;
+        let sent = self.commit_for(from, envelope, true).await;
         sent.map(|_accepted| call)
             .map_err(|refusal| CallFailure::new(refusal.kind(), refusal.to_string()))
     }
@@ -175,7 +175,6 @@ impl Gateway {
         &self,
         from: &AgentPort,
         envelope: Envelope,
-        cause: Option<&Envelope>,
         is_awaited: bool,
     ) -> Result<Accepted, Refusal> {
         if self.is_draining() || from.home.is_closed() {
@@ -187,14 +186,7 @@ impl Gateway {
         prepared.is_awaited = is_awaited;
         let envelope = Arc::clone(&prepared.envelope);
         // As the request of a program's call: stored in the sender's own ledger, so that a former leader can store nothing.
-        let acceptance = self
-            .send_call(
-                from,
-                prepared,
-                cause.map(|cause| cause.id),
-                Default::default(),
-            )
-            .await?;
+        let acceptance = self.send_call(from, prepared, Default::default()).await?;
         let duplicate = acceptance.is_some_and(|acceptance| acceptance.duplicate);
         let first = duplicate.then(|| from.home.ledger().keyed_request(envelope.id));
         let (conversation, trace) = match first.transpose().map_err(Refusal::NotDurable)?.flatten()

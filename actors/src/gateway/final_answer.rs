@@ -182,7 +182,7 @@ impl Gateway {
         };
         let now = self.now();
         if let Ok((permit, _)) = self.route(&RouteRequest::of(envelope), now) {
-            self.record_accepted(envelope, &permit, Some(answer.asked), now);
+            self.record_accepted(envelope, &permit, now);
         }
         self.wake(&answer.home, receiver);
     }

@@ -451,7 +451,6 @@ impl Gateway {
         &self,
         envelope: &Arc<Envelope>,
         permit: &Permit,
-        cause: Option<MessageId>,
         now: SystemTime,
     ) {
         self.0.observers.send(envelope);
@@ -463,7 +462,7 @@ impl Gateway {
                 receiver: envelope.receiver.clone(),
                 performative: envelope.performative,
                 conversation: envelope.conversation,
-                cause,
+                cause: envelope.trace.cause,
                 rule: Arc::clone(permit.rule()),
                 chain: chain(permit),
                 bytes: u64::try_from(envelope.content.len()).unwrap_or(u64::MAX),
@@ -483,7 +482,7 @@ impl Gateway {
             receiver: envelope.receiver.clone(),
             performative: envelope.performative,
             conversation: envelope.conversation,
-            cause: None,
+            cause: envelope.trace.cause,
             rule: Arc::default(),
             chain: Vec::new(),
             bytes: u64::try_from(envelope.content.len()).unwrap_or(u64::MAX),

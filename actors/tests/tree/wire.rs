@@ -103,7 +103,7 @@ pub(crate) fn without_tokens(stage: &Stage, message: NewMessage) -> RemoteMessag
         budget: None,
         trace: TraceParent {
             trace: world.trace(),
-            span: 0,
+            cause: None,
         },
     };
     RemoteMessage {

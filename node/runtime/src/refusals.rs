@@ -120,7 +120,7 @@ mod tests {
             budget: None,
             trace: TraceParent {
                 trace: TraceId::from_u128(3).unwrap(),
-                span: 0,
+                cause: None,
             },
         };
         RefusedMessage {

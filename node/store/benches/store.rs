@@ -216,7 +216,7 @@ fn message(number: u128, agents: u128) -> (AgentId, Arc<Envelope>) {
         budget: None,
         trace: TraceParent {
             trace: TraceId::from_u128(number + 1).unwrap(),
-            span: 0,
+            cause: None,
         },
     };
     // Multiplied by an odd number, so that consecutive messages are not adjacent in the table.

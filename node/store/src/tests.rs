@@ -60,7 +60,7 @@ pub(super) fn message(number: u128) -> Envelope {
         budget: None,
         trace: TraceParent {
             trace: TraceId::from_u128(1).unwrap(),
-            span: 3,
+            cause: None,
         },
     }
 }

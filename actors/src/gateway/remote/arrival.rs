@@ -112,9 +112,7 @@ impl Stored {
             origins.remember_keyed(envelope.id, operator, origin);
         }
         let now = self.gateway.now();
-        let delivered = self
-            .gateway
-            .dispatch(self.prepared, Some(acceptance), None, now);
+        let delivered = self.gateway.dispatch(self.prepared, Some(acceptance), now);
         delivered.map_err(|refusal| NotDelivered::refused(&refusal))
     }
 }
@@ -178,7 +176,7 @@ impl Gateway {
             return Ok(());
         };
         if let Route::Edge(operator) = &route {
-            self.record_accepted(&envelope, &permit, cause, self.now());
+            self.record_accepted(&envelope, &permit, self.now());
             self.take_reply(operator, &envelope, cause);
             return Ok(());
         }
@@ -188,7 +186,7 @@ impl Gateway {
             return Err(malformed());
         }
         let now = self.now();
-        let delivered = self.dispatch(prepared, None, cause, now);
+        let delivered = self.dispatch(prepared, None, now);
         delivered.map_err(|refusal| NotDelivered::refused(&refusal))
     }
 

@@ -3,7 +3,7 @@
 use caxton_capabilities::{ConversationId, MessageId, Name, Recent};
 
 use super::{hash, keyed_request_of};
-use crate::{envelope::Envelope, gateway::answer::span_of};
+use crate::envelope::Envelope;
 
 /// Conversations in which operators on other nodes may get replies: some 12 MiB.
 const CONVERSATIONS_MAX: usize = 65_536;
@@ -71,12 +71,13 @@ impl Origins {
     /// Remembers that `operator` also waits at `origin` for the reply to a request with an idempotency key.
     pub(super) fn remember_keyed(&self, request: MessageId, operator: &Name, origin: Origin) {
         let key = (request, operator.clone());
-        self.keyed.update(span_of(request), key, |others| {
-            let mut others = others.unwrap_or_default();
-            others.retain(|other| other.node != origin.node);
-            others.push(origin);
-            others
-        });
+        self.keyed
+            .update(request.uuid().as_u64_pair().1, key, |others| {
+                let mut others = others.unwrap_or_default();
+                others.retain(|other| other.node != origin.node);
+                others.push(origin);
+                others
+            });
     }
 
     fn all_in(&self, conversation: ConversationId) -> Vec<Last> {
@@ -102,7 +103,7 @@ impl Origins {
     ) -> Vec<Origin> {
         let keyed = keyed_request_of(answer, cause).and_then(|request| {
             let is = |key: &(MessageId, Name)| key.0 == request && key.1 == *operator;
-            self.keyed.get(span_of(request), is)
+            self.keyed.get(request.uuid().as_u64_pair().1, is)
         });
         if keyed.is_some() || is_answered {
             return keyed.unwrap_or_default();

@@ -163,7 +163,7 @@ impl Run {
             .publish(self.handled.id, log, part)
             .map_err(stopped)?;
         if lock(log).end().count == 1 {
-            self.gateway.record_stream(&authorized, self.handled.id);
+            self.gateway.record_stream(&authorized);
         }
         Ok(())
     }

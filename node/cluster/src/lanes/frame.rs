@@ -27,7 +27,6 @@ pub(super) struct Head<'a> {
     id: [u8; 16],
     conversation: [u8; 16],
     trace: [u8; 16],
-    span: u64,
     performative: Performative,
     #[serde(borrow)]
     sender: Party<'a>,
@@ -196,7 +195,6 @@ pub(super) fn encode_message(
         id: *envelope.id.uuid().as_bytes(),
         conversation: *envelope.conversation.uuid().as_bytes(),
         trace: envelope.trace.trace.as_u128().to_be_bytes(),
-        span: envelope.trace.span,
         performative: envelope.performative,
         sender: Party::of(&envelope.sender).with(waiting),
         receiver: Party::of(&envelope.receiver),
@@ -275,7 +273,9 @@ impl Head<'_> {
             budget: budget.map(Box::new),
             trace: TraceParent {
                 trace: TraceId::from_u128(u128::from_be_bytes(self.trace)).ok_or(Malformed)?,
-                span: self.span,
+                cause: self
+                    .cause
+                    .map(|cause| MessageId::from_uuid(Uuid::from_bytes(cause))),
             },
         })
     }

@@ -44,7 +44,7 @@ fn envelope(content: &[u8]) -> Envelope {
         budget: None,
         trace: TraceParent {
             trace: TraceId::from_u128(3).unwrap(),
-            span: 4,
+            cause: Some(MessageId::from_uuid(Uuid::from_u128(5))),
         },
     }
 }

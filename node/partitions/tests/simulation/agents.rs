@@ -89,7 +89,7 @@ fn envelope(receiver: Agent, message: Message) -> Arc<Envelope> {
         budget: None,
         trace: TraceParent {
             trace: TraceId::from_u128(1).unwrap(),
-            span: 0,
+            cause: None,
         },
     })
 }

@@ -65,7 +65,7 @@ pub(crate) fn message(number: u128) -> Arc<Envelope> {
         budget: None,
         trace: TraceParent {
             trace: TraceId::from_u128(1).unwrap(),
-            span: 0,
+            cause: None,
         },
     })
 }

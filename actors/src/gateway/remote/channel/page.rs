@@ -434,7 +434,7 @@ impl Gateway {
             envelope: in_transit(&envelope, || self.now()),
             token,
             own,
-            cause: None,
+            cause: stored.trace.cause,
             is_hurried: true,
         })
     }
