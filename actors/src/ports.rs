@@ -28,7 +28,7 @@ pub use entities::{
 };
 pub use ledger::{
     Acceptance, DeadLetter, Early, KeyedRequest, Ledger, LedgerError, Mark, Pending, Settlement,
-    has_client_key, has_idempotency_key, time_for, with_stored_reply,
+    has_client_key, has_idempotency_key, label_id, time_for, with_stored_reply,
 };
 pub use partitions::{Carried, CarriedMessage, Leaders, PartitionId, Submission};
 pub use programs::{

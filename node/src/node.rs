@@ -573,6 +573,10 @@ fn spawn_maintenance(app: &App) {
             app.tree.gateway.clone(),
             stop.clone(),
         ));
+    let gateway = app.tree.gateway.clone();
+    let expiry = async move { gateway.expire_runs().await };
+    app.tasks
+        .spawn(stop.clone().run_until_cancelled_owned(expiry));
     app.tasks.spawn(caxton_cluster::clock_watch::watch(
         PathBuf::from(&app.about.data),
         Arc::clone(&app.environment),

@@ -100,6 +100,8 @@ pub(crate) struct AgentState {
     pub(super) may_have_runs: bool,
     /// Whether the agent stops, and has left a message that no other may overtake, such as one with calls.
     pub(super) has_left_call: bool,
+    /// At most what its reactions that are not committed yet add to the total of its tenant.
+    pub(super) uncommitted_bytes: u64,
     pub(super) timer_queue: TimerQueue,
     /// The delays of retries.
     pub(super) timers: JoinSet<()>,
@@ -251,6 +253,7 @@ impl AgentState {
             has_journal: has_own_keys && !Journal(port.own_keys()).is_empty()?,
             may_have_runs,
             has_left_call: entity.is_none(),
+            uncommitted_bytes: 0,
             entity: entity.unwrap_or_default(),
             timer_queue: TimerQueue::new(port, has_own_keys, unix_ms(arguments.gateway.now()))?,
             timers: JoinSet::new(),

@@ -301,7 +301,7 @@ impl<'a> Caller<'a> {
         let sent = gateway.send_call(port, prepared, writes).await;
         let search = match sent {
             Ok(None) => Search::After(0),
-            Ok(Some(acceptance)) if acceptance.duplicate => Search::Now,
+            Ok(Some(acceptance)) if acceptance.duplicate => Search::Repeated,
             Ok(Some(acceptance)) => Search::After(acceptance.sequence),
             Err(Refusal::NotDurable(error)) => return Err(error.into()),
             Err(refusal) => return Err(self.refused(envelope, &refusal)),
@@ -365,7 +365,7 @@ impl<'a> Caller<'a> {
     ) -> Result<Arc<Envelope>, Ended> {
         let gateway = self.gateway;
         let (mut is_due, mut read) = match search {
-            Search::Now => (true, 0),
+            Search::Now | Search::Repeated => (true, 0),
             Search::After(sequence) => (false, sequence),
         };
         let deadline = Instant::now() + timeout;
@@ -381,10 +381,19 @@ impl<'a> Caller<'a> {
                     if let Some(outage) = gateway.outage(receiver).filter(|_| call.is_some()) {
                         return Err(outage.into());
                     }
-                    let ms = timeout.as_millis();
-                    let reason = format!(
-                        "`{receiver}` did not reply within {ms} ms, and may still handle the request"
-                    );
+                    let reason = match search {
+                        Search::After(_) => format!(
+                            "`{receiver}` did not reply within {} ms, and may still handle the request",
+                            timeout.as_millis()
+                        ),
+                        // An earlier attempt has waited for a part of the time.
+                        Search::Now => format!(
+                            "`{receiver}` did not reply in time, and may still handle the request"
+                        ),
+                        Search::Repeated => format!(
+                            "`{receiver}` was sent this request before the caller was restored or replayed, and does not handle it twice; no reply has come"
+                        ),
+                    };
                     return Err(failed("no-reply", reason));
                 }
             }
@@ -455,6 +464,8 @@ impl<'a> Caller<'a> {
 enum Search {
     /// At once: an earlier attempt has sent the request.
     Now,
+    /// At once: the ledger knows the request, and the journal does not.
+    Repeated,
     /// Only if an answer was stored without passing the gateway, and after this sequence.
     After(u64),
 }

@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     envelope::{Delivery, Envelope, Performative},
-    gateway::{FinalAnswer, Prepared, Refusal, replied},
+    gateway::{FinalAnswer, Prepared, Refusal, labelled, replied},
     new_message::ProtocolChoice,
     own_keys::Writes,
     ports::{
@@ -116,13 +116,11 @@ impl AgentState {
                     .filter_map(FinalAnswer::outgoing),
             )
             .collect();
-        let gateway = &self.arguments.gateway;
-        gateway.note_label(&job.envelope);
         let replies = prepared
             .iter()
             .filter_map(|ready| {
                 let request = replied(&job.envelope, &ready.envelope)
-                    .or_else(|| gateway.labelled_request(&ready.envelope))?;
+                    .or_else(|| labelled(&job.envelope, &ready.envelope))?;
                 Some((request, Arc::clone(&ready.envelope)))
             })
             .chain(timeout.as_ref().and_then(FinalAnswer::reply))
@@ -220,7 +218,12 @@ impl AgentState {
             }
             Mark::Done(id) if self.has_journal => journal.forget(id, writes)?,
             Mark::Dead(letter) if self.has_journal => journal.dead_letter(letter, writes)?,
-            Mark::None | Mark::Done(_) | Mark::Retry { .. } | Mark::Dead(_) | Mark::If { .. } => {}
+            Mark::None
+            | Mark::Done(_)
+            | Mark::Retry { .. }
+            | Mark::Dead(_)
+            | Mark::If { .. }
+            | Mark::IfKept(_) => {}
         }
         self.change_timers(&job.envelope, timers, writes)
     }

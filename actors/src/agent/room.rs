@@ -38,7 +38,7 @@ pub(crate) fn may_keep(
     })
 }
 
-/// Whether a tenant uses less than half of its limit. Nothing else deletes ended runs, so they must never keep new work out.
+/// Whether a tenant uses less than half of its limit. Ended runs that are kept beyond their time must never keep new work out.
 pub(super) fn has_room_for_history(gateway: &Gateway, tenant: &TenantId) -> bool {
     let room = gateway.storage_room(tenant);
     room.stored().total() < room.limit() / 2
@@ -126,16 +126,17 @@ impl AgentState {
     }
 
     /// Decides whether the tenant has room for a reaction to `job`.
-    pub(super) fn check_storage(
-        &self,
+    pub(super) async fn check_storage(
+        &mut self,
         job: &Job,
         reaction: &Reaction,
     ) -> Result<StorageVerdict, LedgerError> {
-        let port = &self.arguments.port;
         let mut growth = self.growth_of(job, reaction);
         if growth.state == 0 && growth.messages <= 0 {
             return Ok(StorageVerdict::Commit);
         }
+        self.count_uncommitted(growth).await?;
+        let port = &self.arguments.port;
         let (tenant, ledger) = (&port.address.tenant, port.home.ledger());
         let room = self.arguments.gateway.storage_room(tenant);
         // Only near a limit is it worth reading the values that the reaction replaces.
@@ -156,6 +157,24 @@ impl AgentState {
             }
             Fit::Never(quota) => StorageVerdict::Fail(ProgramFailure::storage_quota(tenant, quota)),
         })
+    }
+
+    /// The total has only committed reactions. So near the limit an agent waits for its own, instead of running ahead of them.
+    async fn count_uncommitted(&mut self, growth: Growth) -> Result<(), LedgerError> {
+        let (gateway, port) = (&self.arguments.gateway, &self.arguments.port);
+        let bytes = u64::try_from(growth.state.saturating_add(growth.messages)).unwrap_or(0);
+        let with_earlier = self.uncommitted_bytes.saturating_add(bytes);
+        let fits = || {
+            let room = gateway.storage_room(&port.address.tenant);
+            room.admit_new(with_earlier).is_ok()
+        };
+        self.uncommitted_bytes = if !port.commits.are_done() && fits() {
+            with_earlier
+        } else {
+            port.commits.done().await?;
+            bytes
+        };
+        Ok(())
     }
 
     /// What a reaction stores, less the message that it ends.

@@ -182,7 +182,7 @@ impl AgentState {
                     }
                     self.count_usage(delivered.usage);
                     if let Ok(reaction) = &delivered.result {
-                        match self.check_storage(&job, reaction)? {
+                        match self.check_storage(&job, reaction).await? {
                             StorageVerdict::Commit => {}
                             StorageVerdict::Fail(fault) => {
                                 self.report_discarded(&job, &fault);

@@ -155,23 +155,24 @@ impl Gateway {
         let (fence, home) = (&fence, &fence.shard.home);
         let delete = |(entity, deletion): (EntityRef, Deletion)| async move {
             let mut runs = Vec::new();
-            let mut answers = match deletion {
-                Deletion::Through(last) => {
-                    // A damaged journal or a full store must not prevent the deletion.
-                    if let Err(error) = self.end_runs_of(&fence.shard, &entity, &mut runs).await {
-                        tracing::warn!(shard = %fence.shard.address, %error, "the requests of a deleted entity's run were not cancelled");
-                    }
-                    self.answers_to_waiting(home, entity.key(), last, "the entity was deleted")
-                        .await
+            if let Deletion::Through(last) = deletion {
+                // A damaged journal or a full store must not prevent the deletion.
+                if let Err(error) = self.end_runs_of(&fence.shard, &entity, &mut runs).await {
+                    tracing::warn!(shard = %fence.shard.address, %error, "the requests of a deleted entity's run were not cancelled");
                 }
-                Deletion::UnusedSince(_) | Deletion::Begun => Vec::new(),
-            };
+                let is_answered = |sender: &Principal| !fence.is_deleted(self, sender);
+                self.fail_waiting(
+                    home,
+                    (entity.key(), last),
+                    "the entity was deleted",
+                    is_answered,
+                )
+                .await?;
+            }
             let existed = home.ledger().delete_entity(entity, deletion).await?;
             for (record, details) in &runs {
                 self.runs().report_deleted(record, details);
             }
-            answers.retain(|answer| !fence.is_deleted(self, answer.receiver()));
-            self.store_and_deliver(&answers).await;
             Ok(u64::from(existed))
         };
         // All are awaited, also after an error: the fence must not end before them.

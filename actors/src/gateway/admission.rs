@@ -72,7 +72,7 @@ impl BusyWith {
             }
             Self::Lane => "too many messages to its node are waiting",
             Self::StorageQuota => {
-                "the storage quota of its tenant is reached (caxton tenant quota): let agents handle their messages, or purge dead letters"
+                "the storage quota of its tenant is reached (caxton tenant quota): let agents handle their messages, purge dead letters, wait until stored replies expire, or raise the quota"
             }
             Self::DiskShare => {
                 "its tenant has used its share of a disk that is filling (caxton doctor): free space, or purge dead letters"

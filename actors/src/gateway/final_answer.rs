@@ -1,21 +1,27 @@
 //! The answer with which the runtime ends a message. If an agent sent that message durably, the answer is durable too and is
 //! stored in the same settlement: otherwise the agent would never learn the result if it is stopped or its node is down.
 
-use std::sync::Arc;
+use std::{mem, sync::Arc};
 
 use caxton_capabilities::{Address, AgentId, MessageId, Principal};
-use futures_util::future::join_all;
+use futures_util::future::try_join_all;
 
 use super::{Home, core::RouteRequest, handle::Gateway, repeated::replied};
 use crate::{
     envelope::{Budget, Delivery, Envelope, Performative},
-    ports::{EntityQuery, EntityRef, remote::OutboxId},
+    own_keys::Writes,
+    ports::{
+        DeadLetter, EntityQuery, EntityRef, LedgerError, Mark, Pending, Settlement,
+        remote::OutboxId, unix_ms,
+    },
 };
 
-/// Answers that share a flush.
-const STORED_AT_ONCE: usize = 256;
-/// Most messages that are answered when their receiver is removed: more than clients wait for, at about 1 KB each.
-const ANSWERS_MAX: usize = 4_096;
+/// The kind of the failure, and of the dead letter, of a message whose receiver is removed.
+const REMOVED: &str = "agent-removed";
+/// Such messages of an agent that share a flush, and the entities whose messages fail at the same time, a page of each.
+const FAILED_AT_ONCE: usize = 128;
+/// The contents of one receiver's messages that share a flush.
+const FAILED_BYTES_MAX: usize = 256 << 10;
 /// Messages that are read at once, with their contents.
 const PENDING_PAGE: usize = 16;
 
@@ -99,79 +105,108 @@ impl Gateway {
         }
     }
 
-    /// Failures for the senders whose messages, up to the sequence `last`, wait for a receiver that is about to be removed: they may wait
-    /// for a reply. Only the answers are kept, because contents can be large.
-    pub(crate) async fn answers_to_waiting(
+    /// Ends the messages, up to the sequence `last`, that wait for a receiver that is about to be removed, if their senders expect an
+    /// answer and `is_answered` selects them. Each becomes a dead letter in the commit that stores its failure.
+    ///
+    /// # Errors
+    /// The ledger has failed. A full disk is no error, because a removal must be possible then: it stores no answers.
+    pub(crate) async fn fail_waiting(
         &self,
         home: &Arc<Home>,
-        receiver: AgentId,
-        last: u64,
+        (receiver, last): (AgentId, u64),
         reason: &str,
-    ) -> Vec<FinalAnswer> {
-        let (mut answers, mut after) = (Vec::new(), 0);
-        while answers.len() < ANSWERS_MAX
-            && after < last
+        is_answered: impl Fn(&Principal) -> bool,
+    ) -> Result<(), LedgerError> {
+        let (mut failing, mut bytes, mut after) = (Vec::new(), 0, 0);
+        let is_entity = receiver.uuid().as_bytes().first() == Some(&EntityRef::FIRST_BYTE);
+        let at_once = if is_entity { 1 } else { FAILED_AT_ONCE };
+        // Messages that cannot be read must not prevent the removal either.
+        while after < last
             && let Ok(page) = home.ledger().pending(receiver, after, PENDING_PAGE)
             && let Some(end) = page.last()
         {
             after = end.sequence;
-            let (act, kind) = (Performative::Failure, "agent-removed");
-            let waiting = page.iter().filter(|asked| asked.sequence <= last);
-
-            answers.extend(
-                waiting.filter_map(|asked| {
-                    self.final_answer(home, &asked.envelope, act, kind, reason)
-                }),
-            );
+            for asked in page.into_iter().filter(|asked| asked.sequence <= last) {
+                let answer = self.final_answer(
+                    home,
+                    &asked.envelope,
+                    Performative::Failure,
+                    REMOVED,
+                    reason,
+                );
+                if let Some(answer) = answer.filter(|answer| is_answered(answer.receiver())) {
+                    bytes += asked.envelope.content.len();
+                    failing.push(self.fail_one(receiver, asked, answer, reason));
+                }
+            }
+            if failing.len() >= at_once || bytes >= FAILED_BYTES_MAX {
+                try_join_all(mem::take(&mut failing)).await?;
+                bytes = 0;
+            }
             // More than 65,536 messages can wait, and other tasks need this thread.
             tokio::task::yield_now().await;
         }
-        answers
+        try_join_all(failing).await.map(drop)
     }
 
     /// The same for an agent and all its entities.
-    pub(crate) async fn answers_to_removed(
+    pub(crate) async fn fail_all_waiting(
         &self,
         home: &Arc<Home>,
         agent: AgentId,
-    ) -> Vec<FinalAnswer> {
-        let entities = home
-            .ledger()
-            .find_entities(agent, EntityQuery::Pending, None, ANSWERS_MAX);
-        let mut receivers = vec![agent];
-        receivers.extend(
-            entities
-                .unwrap_or_default()
-                .ids
-                .into_iter()
-                .map(|id| EntityRef { agent, id }.key()),
-        );
-        let mut answers = Vec::new();
-        for receiver in receivers {
-            answers.extend(
-                self.answers_to_waiting(home, receiver, u64::MAX, "the agent was removed")
-                    .await,
-            );
-            if answers.len() >= ANSWERS_MAX {
+    ) -> Result<(), LedgerError> {
+        let fail = |receiver| {
+            self.fail_waiting(home, (receiver, u64::MAX), "the agent was removed", |_| {
+                true
+            })
+        };
+        fail(agent).await?;
+        let (ledger, mut after) = (home.ledger(), None);
+        while let Ok(page) = ledger.find_entities(
+            agent,
+            EntityQuery::Pending,
+            after.as_deref(),
+            FAILED_AT_ONCE,
+        ) {
+            let keys = page.ids.into_iter().map(|id| EntityRef { agent, id }.key());
+            try_join_all(keys.map(fail)).await?;
+            after = page.next;
+            if after.is_none() {
                 break;
             }
         }
-        answers
+        Ok(())
     }
 
-    /// Delivers answers to messages that have ended without a settlement. Those that cannot be stored are dropped.
-    pub(crate) async fn store_and_deliver(&self, answers: &[FinalAnswer]) {
-        for answers in answers.chunks(STORED_AT_ONCE) {
-            let stored = answers.iter().map(async |answer| {
-                if let Some((agent, envelope)) = answer.outgoing() {
-                    answer.home.ledger().accept(agent, envelope).await.ok()?;
-                }
-                Some(answer)
-            });
-            for answer in join_all(stored).await.into_iter().flatten() {
-                self.deliver_final(answer);
-            }
+    async fn fail_one(
+        &self,
+        receiver: AgentId,
+        asked: Pending,
+        answer: FinalAnswer,
+        reason: &str,
+    ) -> Result<(), LedgerError> {
+        let letter = DeadLetter {
+            envelope: asked.envelope,
+            at_ms: unix_ms(self.now()),
+            attempts: asked.attempts,
+            kind: REMOVED.to_owned(),
+            reason: format!("{reason} while the message waited for it"),
+        };
+        let settlement = Settlement {
+            agent: receiver,
+            entity: None,
+            mark: Mark::Dead(letter),
+            writes: Writes::new(),
+            outgoing: Vec::from_iter(answer.outgoing()),
+            replies: Vec::new(),
+            refused: Vec::new(),
+        };
+        match answer.home.ledger().settle(settlement).await {
+            Err(LedgerError::DiskFull) if answer.stored_under.is_some() => {}
+            Ok(_) | Err(LedgerError::DiskFull) => self.deliver_final(&answer),
+            Err(error) => return Err(error),
         }
+        Ok(())
     }
 
     /// Delivers an answer whose settlement was written. A stored one is authorized when its receiver takes it.

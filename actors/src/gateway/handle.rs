@@ -25,7 +25,6 @@ use super::{
     partitions::Partitions,
     rates::{Counted, KEYS_MAX},
     remote::Remote,
-    repeated::Labelled,
     routes::Routes,
     timers::Timers,
     traced_streams::TracedStreams,
@@ -97,7 +96,6 @@ pub(super) struct Inner {
     /// The value of `draining`, which is read for each message, without the lock of its channel.
     is_draining: AtomicBool,
     pub(super) remote: Remote,
-    pub(super) labelled: Labelled,
     pub(super) tasks: TaskTracker,
     canaries: broadcast::Sender<(Address, CanaryResult)>,
     totals: Totals,
@@ -142,7 +140,6 @@ impl Gateway {
             draining: watch::channel(false).0,
             is_draining: AtomicBool::new(false),
             remote: Remote::new(),
-            labelled: Labelled::new(),
             receiver_limit: std::sync::OnceLock::new(),
             tasks: TaskTracker::new(),
             canaries: broadcast::Sender::new(CANARY_RESULTS_MAX),

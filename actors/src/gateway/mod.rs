@@ -65,7 +65,7 @@ pub use pause::Pause;
 pub use port::{AgentPort, Handover, PortStatus};
 pub use recent::{RecentMessages, RecentWork};
 pub use remote::{InboundOrder, OutboxPause, OutboxWriter, Stored, Storing, from_outbox};
-pub(crate) use repeated::replied;
+pub(crate) use repeated::{labelled, replied};
 pub use routes::Routes;
 pub use storage::StorageRoom;
 pub(crate) use storage::{Fit, Growth};

@@ -27,7 +27,10 @@ use crate::{
     entities::{ActiveEntities, ActiveEntity},
     envelope::Envelope,
     own_keys::{OwnKeys, Writes},
-    ports::{AgentRecord, Desired, EntityEvent, Instance, LedgerError, Mark, Settlement, Version},
+    ports::{
+        AgentRecord, Desired, EntityEvent, EntityRef, Instance, LedgerError, Mark, Settlement,
+        Version,
+    },
     shards::Shared,
     supervision::BoundedRef,
     timers::StoredTimers,
@@ -315,6 +318,21 @@ impl AgentPort {
             outgoing: Vec::new(),
             replies: Vec::new(),
             refused: Vec::new(),
+        }
+    }
+
+    /// A settlement for this agent or an entity of this shard, which need not be in memory.
+    pub(crate) fn settlement_beside(
+        &self,
+        owner: &Address,
+        mark: Mark,
+        writes: Writes,
+    ) -> Settlement {
+        let entity = (owner.entity.clone()).map(|id| EntityRef { agent: self.id, id });
+        Settlement {
+            agent: entity.as_ref().map_or(self.id, EntityRef::key),
+            entity: entity.map(|entity| (entity, EntityEvent::Wrote)),
+            ..self.settlement(mark, writes)
         }
     }
 

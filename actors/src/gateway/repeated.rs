@@ -1,19 +1,18 @@
 //! Requests that a client repeats with the same idempotency key: nothing is sent again, and the client receives the
 //! reply to the first one, stored or still to come.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
-use caxton_capabilities::{ConversationId, MessageId, Principal, Recent};
+use caxton_capabilities::{MessageId, Principal};
 use tokio::time::Instant;
 
 use super::{
     handle::Gateway,
     order::{Accepted, Refusal},
-    remote::hash,
 };
 use crate::{
     envelope::{Envelope, Performative},
-    ports::has_idempotency_key,
+    ports::{has_idempotency_key, label_id},
 };
 
 /// How long the receiver's node may take to confirm or replace a failure that this node has stored.
@@ -44,46 +43,14 @@ pub(crate) fn replied(cause: &Envelope, answer: &Envelope) -> Option<MessageId> 
     request.filter(|id| has_idempotency_key(*id))
 }
 
-/// The requests with an idempotency key and a `reply-with` that agents have handled, by conversation: a later reply names
-/// that label and not the request. A node that restarts forgets them.
-pub(super) struct Labelled(Recent<ConversationId, (Principal, Arc<str>, MessageId)>);
-
-impl Labelled {
-    /// Some 3 MiB.
-    const MAX: usize = 16_384;
-
-    pub(super) fn new() -> Self {
-        Self(Recent::new(Self::MAX))
-    }
-}
-
-impl fmt::Debug for Labelled {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Labelled").finish_non_exhaustive()
-    }
+/// The id of the label by which `answer` names a request that an earlier reaction has handled.
+pub(crate) fn labelled(cause: &Envelope, answer: &Envelope) -> Option<MessageId> {
+    let label = answer.in_reply_to.as_deref().filter(|_| is_reply(answer))?;
+    let is_direct = cause.sender == answer.receiver && cause.is_answered_by(answer);
+    (!is_direct).then(|| label_id(&answer.receiver, answer.conversation, label))
 }
 
 impl Gateway {
-    /// Remembers the label of a request with an idempotency key that an agent handles.
-    pub(crate) fn note_label(&self, request: &Envelope) {
-        if let Some(label) = &request.reply_with
-            && has_idempotency_key(request.id)
-        {
-            let (key, label) = (request.conversation, Arc::clone(label));
-            let named = (request.sender.clone(), label, request.id);
-            self.0.labelled.0.put(hash(key), key, named);
-        }
-    }
-
-    /// The request with an idempotency key that `answer` names by its label.
-    pub(crate) fn labelled_request(&self, answer: &Envelope) -> Option<MessageId> {
-        let named = answer.in_reply_to.as_ref().filter(|_| is_reply(answer))?;
-        let conversation = answer.conversation;
-        let known = (self.0.labelled.0).get(hash(conversation), |key| *key == conversation);
-        let (sender, label, request) = known?;
-        (sender == answer.receiver && label == *named).then_some(request)
-    }
-
     /// The request that `unsent` repeats, if it was refused only because the agent is busy now or was removed since.
     ///
     /// # Errors

@@ -33,7 +33,7 @@ pub(crate) struct Growth {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Fit {
     Now,
-    /// When messages are handled, dead letters purged or replies have expired.
+    /// When messages are handled, dead letters purged or replies and ended runs have expired.
     Later(BusyWith),
     /// Only when state is deleted, or this quota is raised.
     Never(u64),
@@ -82,7 +82,7 @@ impl StorageRoom {
 
     /// The quota that the state would exceed with so many more bytes.
     pub(crate) fn quota_exceeded_by_state(&self, bytes: u64) -> Option<u64> {
-        let state = self.storage.stored.state.saturating_add(bytes);
+        let state = self.storage.stored.lasting_state().saturating_add(bytes);
         self.quota.filter(|quota| bytes > 0 && state > *quota)
     }
 
@@ -95,14 +95,14 @@ impl StorageRoom {
         if bytes == 0 {
             return Fit::Now;
         }
-        let alone = self.storage.stored.state.saturating_add(bytes);
+        let alone = self.storage.stored.lasting_state().saturating_add(bytes);
         if let Some(quota) = self.quota.filter(|quota| alone > with_margin(*quota)) {
             return Fit::Never(quota);
         }
         // A reaction that ends messages must not wait for those behind it, so only the state counts.
         let mut room = *self;
         if growth.messages <= 0 {
-            let state = self.storage.stored.state;
+            let state = self.storage.stored.lasting_state();
             room.storage.stored = StoredBytes {
                 state,
                 ..StoredBytes::default()
@@ -161,6 +161,17 @@ mod tests {
             Err(BusyWith::DiskShare)
         );
         assert_eq!(room(300, 400, None, u64::MAX).admit_new(u64::MAX), Ok(()));
+    }
+
+    #[test]
+    fn ended_runs_that_will_expire_fail_no_reaction() {
+        let mut full = room(2_000, 100, Some(800), u64::MAX);
+        full.storage.stored.expiring = 1_900;
+        let fit = |state, messages| full.fit(Growth { state, messages });
+        assert_eq!(fit(200, -100), Fit::Now);
+        assert_eq!(fit(200, 100), Fit::Later(BusyWith::StorageQuota));
+        assert_eq!(fit(701, -100), Fit::Never(800));
+        assert_eq!(full.admit_new(1), Err(BusyWith::StorageQuota));
     }
 
     #[test]

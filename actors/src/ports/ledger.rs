@@ -47,7 +47,7 @@ pub enum LedgerError {
     /// The agent was removed.
     #[error("the agent was removed")]
     AgentRemoved,
-    /// The condition of [`Mark::If`] does not hold.
+    /// The condition of [`Mark::If`] or [`Mark::IfKept`] does not hold.
     #[error("the key was changed meanwhile")]
     Changed,
     /// The agent is leaving this ledger, or does not run in it yet. Nothing was changed.
@@ -133,6 +133,8 @@ pub enum Mark {
         /// The digest of its value; `None` if it must have none.
         value: Option<Digest>,
     },
+    /// Nothing, but the settlement fails with [`LedgerError::Changed`] unless its agent has all these keys.
+    IfKept(Vec<String>),
 }
 
 /// The durable effects of one reaction, applied completely or not at all.
@@ -148,7 +150,7 @@ pub struct Settlement {
     pub writes: BTreeMap<String, Option<Vec<u8>>>,
     /// Durable messages that the reaction sent, with their receivers.
     pub outgoing: Vec<(AgentId, Arc<Envelope>)>,
-    /// Replies to requests with an idempotency key, each with the id of the request. Only the first reply is stored.
+    /// Replies to requests with an idempotency key, each with the id of the request or its [`label_id`]. Only the first reply is stored.
     pub replies: Vec<(MessageId, Arc<Envelope>)>,
     /// Durable messages that the reaction sent, and that were refused.
     pub refused: Vec<DeadLetter>,
@@ -192,6 +194,15 @@ pub struct KeyedRequest {
 #[must_use]
 pub fn has_idempotency_key(message: MessageId) -> bool {
     message.uuid().get_version_num() == 8
+}
+
+/// The id by which a [settlement](Settlement::replies) names the request that `sender` has sent with this `reply-with`.
+#[must_use]
+pub fn label_id(sender: &Principal, conversation: ConversationId, label: &str) -> MessageId {
+    let digest =
+        Digest::of(format!("caxton/label/v1\0{sender}\0{conversation}\0{label}").as_bytes());
+    let bytes = digest.0.first_chunk().copied().unwrap_or_default();
+    MessageId::from_uuid(Builder::from_custom_bytes(bytes).into_uuid())
 }
 
 /// The time that a request of this size gets in addition, to be sent and stored by all copies: a second for each MiB.

@@ -13,11 +13,19 @@ pub struct StoredBytes {
     pub dead_letters: u64,
     /// Idempotency keys with their replies.
     pub requests: u64,
+    /// The part of `state` that is in ended runs which only wait for their deletion.
+    pub expiring: u64,
 }
 
 impl StoredBytes {
     /// What a message counts besides its envelope: the row of its id, and the keys of both rows.
     pub const MESSAGE: u64 = 96;
+
+    /// The part of the state that stays until it is deleted.
+    #[must_use]
+    pub const fn lasting_state(&self) -> u64 {
+        self.state.saturating_sub(self.expiring)
+    }
 
     /// The sum of all kinds.
     #[must_use]

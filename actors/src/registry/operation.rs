@@ -233,11 +233,13 @@ impl Runner {
             // message or makes it a dead letter.
             routes.remove(&record.address);
         }
-        let answers = self.gateway.answers_to_removed(&self.home, record.id).await;
-        let at_ms = unix_ms(self.gateway.now());
-        match self.ledger().remove_agent(record.id, at_ms).await {
+        let removed = async {
+            self.gateway.fail_all_waiting(&self.home, record.id).await?;
+            let at_ms = unix_ms(self.gateway.now());
+            self.ledger().remove_agent(record.id, at_ms).await
+        };
+        match removed.await {
             Ok(sequence) => {
-                self.gateway.store_and_deliver(&answers).await;
                 self.leave(&record).await;
                 (After::Gone, Ok(AgentRecord { sequence, ..record }))
             }

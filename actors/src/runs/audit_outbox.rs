@@ -25,7 +25,7 @@ use super::{Approval, RunDetails, RunRecord};
 use crate::{
     gateway::{Gateway, Home},
     own_keys::{INDEXED, OwnKeys, Writes, encoded},
-    ports::{EntityEvent, EntityRef, LedgerError, Mark, Settlement, unix_ms},
+    ports::{LedgerError, Mark, unix_ms},
 };
 
 /// The index of these keys, the oldest first.
@@ -163,12 +163,8 @@ impl Gateway {
         let Some(unit) = unit.filter(|unit| !unit.is_moving()) else {
             return;
         };
-        let entity = (event.agent.entity.clone()).map(|id| EntityRef { agent: unit.id, id });
-        let settlement = Settlement {
-            agent: entity.as_ref().map_or(unit.id, EntityRef::key),
-            entity: entity.map(|entity| (entity, EntityEvent::Wrote)),
-            ..unit.settlement(Mark::None, [(event.key(), None)].into())
-        };
+        let writes = [(event.key(), None)].into();
+        let settlement = unit.settlement_beside(&event.agent, Mark::None, writes);
         let _found_later = unit.home.ledger().settle(settlement).await;
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! All of a run is in keys of its agent or entity, so it is committed, replicated, moved and erased with them.
 //!
-//! - `record`: its state and result; `retention`: how many ended runs are kept
+//! - `record`: its state and result; `retention`, `expiry`: how many ended runs are kept, and for how long
 //! - `approval`, `signals`: decisions, values of promises and cancellations, which do not wait in the mailbox
 //! - `suspension`: what wakes a run that has left memory
 //! - `search`: finds and lists runs on this node
@@ -11,6 +11,7 @@
 
 mod approval;
 mod audit_outbox;
+mod expiry;
 mod observer;
 pub mod parts;
 mod record;
@@ -22,6 +23,7 @@ pub(crate) mod suspension;
 
 pub use approval::{Approval, ApprovalState, Decision, HeldCall};
 pub(crate) use audit_outbox::UnauditedEvent;
+pub use expiry::{expiring_bytes, remove_expiring};
 pub use observer::RunObserver;
 pub(crate) use observer::Runs;
 pub use record::{RunDetails, RunRecord, RunState, RunStep};

@@ -13,6 +13,7 @@ mod reader;
 mod streams;
 mod writer;
 
+pub(super) use self::core::prefix;
 pub use self::core::{Part, PartEvent, PartPosition};
 pub use reader::PartReader;
 pub(crate) use streams::Streams;

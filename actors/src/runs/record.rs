@@ -128,6 +128,20 @@ pub(super) fn details_key(run: MessageId) -> String {
     format!("{RUNS}details/{run}")
 }
 
+fn record_key(run: MessageId) -> String {
+    format!("{INDEXED}{BY_ID}{run}")
+}
+
+/// The keys of an ended run, besides its parts.
+pub(super) fn keys_of_ended(run: MessageId, listed_name: &str) -> [String; 4] {
+    [
+        record_key(run),
+        [INDEXED, listed_name].concat(),
+        details_key(run),
+        super::resolved::key(run),
+    ]
+}
+
 fn version_prefix(agent: &Address, number: u64) -> String {
     format!("{BY_VERSION}{}/{}/{number}/", agent.tenant, agent.agent)
 }
@@ -175,7 +189,7 @@ impl RunRecord {
     }
 
     pub(crate) fn load(keys: OwnKeys<'_>, run: MessageId) -> Result<Option<Self>, LedgerError> {
-        keys.get(&format!("{INDEXED}{BY_ID}{run}"))
+        keys.get(&record_key(run))
     }
 
     /// The runs of an agent or entity that have made a call, and have not ended.
@@ -219,15 +233,15 @@ impl RunRecord {
             stored.delete(writes);
         }
         writes.extend(self.index_keys().map(|key| (key, Some(Vec::new()))));
-        writes.insert(format!("{INDEXED}{BY_ID}{}", self.id), encoded(self));
+        writes.insert(record_key(self.id), encoded(self));
     }
 
     pub(super) fn delete(&self, writes: &mut Writes) {
-        writes.extend(self.index_keys().map(|key| (key, None)));
-        writes.insert(format!("{INDEXED}{BY_ID}{}", self.id), None);
         if self.state.has_ended() {
-            writes.insert(details_key(self.id), None);
-            writes.insert(super::resolved::key(self.id), None);
+            writes.extend(keys_of_ended(self.id, &self.listed_name()).map(|key| (key, None)));
+        } else {
+            let keys = self.index_keys().chain([record_key(self.id)]);
+            writes.extend(keys.map(|key| (key, None)));
         }
     }
 }

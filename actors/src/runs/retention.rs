@@ -1,9 +1,9 @@
-//! Keeps the latest ended runs of an agent or entity. The end of a run deletes the oldest ones, so nothing searches for them.
+//! Keeps the latest ended runs of an agent or entity. The end of a run passes the oldest ones on to [`expiry`].
 
 use caxton_capabilities::MessageId;
 use serde::{Deserialize, Serialize};
 
-use super::{RunDetails, RunRecord, parts, record::details_key};
+use super::{RunDetails, RunRecord, expiry, record::details_key};
 use crate::{
     own_keys::{OwnKeys, RUNS, Writes, encoded},
     ports::LedgerError,
@@ -28,7 +28,7 @@ struct KeptRun {
     bytes: usize,
 }
 
-/// Stores the details of an ended run. Unless its tenant `has_room`, it is the only one that is kept.
+/// Stores the details of an ended run. Unless its tenant `has_room`, it is the only one that is kept beyond its time.
 pub(crate) fn keep(
     keys: OwnKeys<'_>,
     record: &RunRecord,
@@ -51,8 +51,8 @@ pub(crate) fn keep(
             if let Some(stored) =
                 stored.filter(|stored| stored.ended_ms == oldest.ended_ms && stored.id != record.id)
             {
-                stored.delete(writes);
-                parts::delete(keys, stored.id, writes)?;
+                let now_ms = record.ended_ms.unwrap_or_default();
+                expiry::delete_when_due(keys, (&stored, oldest.bytes), now_ms, writes)?;
             }
         }
         writes.insert(key(queue.first), None);

@@ -386,3 +386,32 @@ async fn refused_copy_of_a_durable_publication_is_a_dead_letter_of_the_same_comm
         );
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn sender_gets_a_failure_for_each_of_thousands_of_requests_to_a_removed_agent() {
+    const REQUESTS: usize = 5_000;
+    let (stage, failures) = (Stage::new().await, Arc::new(AtomicUsize::new(0)));
+    let (counted, world) = (Arc::clone(&failures), Arc::clone(&stage.world));
+    stage.play(ASKER, move |message| {
+        let mut reaction = Reaction::default();
+        if message.performative == Performative::Failure {
+            counted.fetch_add(1, Ordering::Relaxed);
+        } else {
+            let request = |_| draft(world.message(), Performative::Request, HELPER);
+            reaction.sent.extend((0..REQUESTS).map(request));
+        }
+        Ok(reaction)
+    });
+    stage.play(HELPER, |_| Ok(Reaction::default()));
+    stage.deploy(HELPER, &[]).await;
+    stage.deploy(ASKER, &[]).await;
+    let registry = &stage.tree.registry;
+    let stopped = registry.set_desired(HELPER.parse().unwrap(), Desired::Stopped);
+    stopped.await.unwrap();
+    let order = stage.order(ASKER, "go", Delivery::AtLeastOnce);
+    stage.tree.gateway.send(order).await.unwrap();
+    until(|| stage.ledger.content.lock().unwrap().pending.len() == REQUESTS).await;
+    registry.remove(HELPER.parse().unwrap()).await.unwrap();
+    until(|| failures.load(Ordering::Relaxed) == REQUESTS).await;
+    assert_eq!(stage.letters().len(), REQUESTS);
+}

@@ -14,7 +14,7 @@ use caxton_actors::{
     ports::{
         Acceptance, AgentRecord, DeadLetter, Deletion, Early, EntityPage, EntityQuery,
         EntityRecord, EntityRef, EntityTotals, KeyedRequest, Ledger, LedgerError, Mark, Pending,
-        QueueSize, Settlement, StoredBytes, TenantStorage, has_idempotency_key,
+        QueueSize, Settlement, StoredBytes, TenantStorage, has_idempotency_key, label_id,
         remote::{OutboxId, is_outbox},
     },
 };
@@ -34,6 +34,7 @@ pub(crate) struct Content {
     pub(crate) agents: BTreeMap<AgentId, AgentRecord>,
     pub(crate) letters: Vec<DeadLetter>,
     requests: BTreeMap<MessageId, KeyedRequest>,
+    labels: BTreeMap<MessageId, MessageId>,
 }
 
 /// A ledger with the guarantees of a node's store, without a disk.
@@ -142,6 +143,11 @@ impl Memory {
                 return Err(LedgerError::Changed);
             }
         }
+        if let Mark::IfKept(keys) = &settlement.mark
+            && !(keys.iter()).all(|key| content.kv.contains_key(&(settlement.agent, key.clone())))
+        {
+            return Err(LedgerError::Changed);
+        }
         let has_left_outbox = is_outbox(settlement.agent)
             && matches!(settlement.mark, Mark::Done(id) if content.position_of(id).is_some_and(|(queue, _)| queue != settlement.agent));
         if has_left_outbox || !content.mark(settlement.mark) {
@@ -153,6 +159,7 @@ impl Memory {
         }
         content.write_keys(settlement.agent, settlement.writes);
         for (id, reply) in settlement.replies {
+            let id = content.labels.get(&id).copied().unwrap_or(id);
             if let Some(request) = content.requests.get_mut(&id) {
                 request.reply.get_or_insert(reply);
             }
@@ -224,6 +231,10 @@ impl Content {
                     is_reply_lost: false,
                 };
                 self.requests.insert(envelope.id, request);
+                if let Some(label) = &envelope.reply_with {
+                    let label = label_id(&envelope.sender, envelope.conversation, label);
+                    self.labels.insert(label, envelope.id);
+                }
             }
             self.next += 1;
             let (sequence, attempts) = (self.next, 0);
@@ -270,14 +281,14 @@ impl Content {
         let id = match &mark {
             Mark::Done(id) => Some(*id),
             Mark::Dead(letter) => Some(letter.envelope.id),
-            Mark::None | Mark::Retry { .. } | Mark::If { .. } => None,
+            Mark::None | Mark::Retry { .. } | Mark::If { .. } | Mark::IfKept(_) => None,
         };
         let is_pending = |id| self.pending.values().any(|one| one.envelope.id == id);
         if id.is_some_and(|id| self.known.contains(&id) && !is_pending(id)) {
             return false;
         }
         match mark {
-            Mark::None | Mark::If { .. } => {}
+            Mark::None | Mark::If { .. } | Mark::IfKept(_) => {}
             Mark::Done(id) => self.pending.retain(|_, pending| pending.envelope.id != id),
             Mark::Retry { message, attempts } => self
                 .pending

@@ -17,6 +17,7 @@ use caxton_actors::{
     runs::Cancellation,
 };
 use caxton_capabilities::{MessageId, Principal, Quota};
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::{
     script::{pass, trap},
@@ -310,31 +311,56 @@ async fn page_without_a_wanted_run_of_a_moving_agent_is_incomplete() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_the_last_thousand_runs_are_kept() {
+async fn runs_before_the_last_thousand_are_kept_until_their_time_has_passed() {
     let stage = Stage::new().await;
-    deploy(&stage, |_, _, _| Move::End(Ok(Reaction::default()))).await;
-    let (gateway, mut ids, mut keys) = (&stage.tree.gateway, Vec::new(), Vec::new());
-    for _ in 0..1_002 {
-        ids.push(
-            gateway
-                .send(stage.order(JOB, "", Delivery::AtLeastOnce))
-                .await
-                .unwrap()
-                .id,
-        );
+    deploy(&stage, |scene, run, _| {
+        if scene.text() != "call" {
+            return Move::End(Ok(Reaction::default()));
+        }
+        let run = Arc::clone(run);
+        Move::Await(Box::pin(async move {
+            call(&run, 1);
+            run.commit().await.unwrap();
+            Ok(Reaction::default())
+        }))
+    })
+    .await;
+    let (gateway, mut ids) = (stage.tree.gateway.clone(), Vec::new());
+    let _expiry = AbortOnDropHandle::new(tokio::spawn(async move { gateway.expire_runs().await }));
+    let keys = || stage.ledger.content.lock().unwrap().kv.len();
+    let mut keys_of_thousand = 0;
+    for number in 0..1_300 {
+        ids.push(send(&stage, if number == 0 { "call" } else { "" }).await);
         tokio::time::sleep(Duration::from_millis(5)).await;
-        keys.push(stage.ledger.content.lock().unwrap().kv.len());
+        if number == 999 {
+            keys_of_thousand = keys();
+        }
     }
-    let mut range = first_page(600, usize::MAX);
-    let first = gateway.list_runs(|_, _| true, &range).unwrap();
-    range.after = first.next;
-    let mut listed = first.items;
-    listed.extend(gateway.list_runs(|_, _| true, &range).unwrap().items);
-    assert_eq!(
-        Vec::from_iter(listed.iter().rev().map(|run| run.id)),
-        ids[2..]
-    );
-    assert!(gateway.find_run(ids[1]).unwrap().is_none() && keys[999] == keys[1_001]);
+    let listed = || {
+        let (mut range, mut all) = (first_page(600, usize::MAX), Vec::new());
+        loop {
+            let page = stage.tree.gateway.list_runs(|_, _| true, &range).unwrap();
+            all.extend(page.items.iter().map(|run| run.id));
+            range.after = page.next;
+            if range.after.is_none() {
+                all.reverse();
+                return all;
+            }
+        }
+    };
+    pass(9 * 60).await;
+    assert_eq!(listed(), ids);
+    pass(2 * 60).await;
+    assert_eq!(listed(), [&ids[..1], &ids[300..]].concat());
+    let pass_hours = async |hours: i64| {
+        (stage.world.step_s).fetch_add(hours * 3_600, Ordering::Relaxed);
+        pass(10).await;
+    };
+    pass_hours(23).await;
+    assert_eq!(state_of(&stage, ids[0]), "succeeded");
+    pass_hours(1).await;
+    assert_eq!(listed(), ids[300..]);
+    assert_eq!(keys(), keys_of_thousand);
 }
 
 #[tokio::test(start_paused = true)]

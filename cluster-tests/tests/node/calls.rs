@@ -199,8 +199,19 @@ async fn replay_repeats_no_call_and_a_varying_request_has_diverged() -> Result<(
         faults.contains("\"trap\"") && faults.contains("\"diverged\""),
         "{faults}"
     );
+    succeed(&home, "caxton tenant quota default --storage 64KiB")?;
+    let (line, half) = ("x".repeat(1_000), "${a}".repeat(50));
+    let large = format!("set a {line}\nset b {half}\nset c {half}");
+    ensure!(script(&operator, "one", &large).await.is_err());
+    succeed(&home, "caxton tenant quota default --none")?;
     let log = succeed(&home, "caxton agent logs one --level node")?;
-    ensure!(log.contains("discarded: diverged"), "{log}");
+    for kind in ["diverged", "quota"] {
+        ensure!(log.contains(&format!("discarded: {kind}")), "{log}");
+    }
+    succeed(
+        &home,
+        "caxton message dead-letters purge --fault quota --yes",
+    )?;
     for (selection, has_warning) in [
         ("--all", true),
         ("--fault trap", false),

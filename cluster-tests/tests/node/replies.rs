@@ -208,10 +208,11 @@ async fn keys_and_replies_count_for_the_quota_and_none_is_dropped_for_a_new_one(
             Ok(_) => accepted += 1,
             Err(refused) => break format!("{refused:?}"),
         }
-        assert!(accepted < 66, "the replies are not counted");
+        assert!(accepted < 25, "the replies or the runs are not counted");
     };
     assert!(refused.contains("storage quota"), "{refused}");
-    assert!(accepted > 30, "{accepted}");
+    // About 3 KB each: the key with its reply, and the ended run with its result.
+    assert!(accepted > 18, "{accepted}");
     for key in 0..accepted {
         let again = operator.send(&request, Some(&key.to_string())).await?;
         assert!(again.duplicate && again.answer.is_some(), "{key}");

@@ -121,6 +121,7 @@ impl Group<'_> {
         if existed != value.is_some()
             && let Some(name) = index_row(key)
         {
+            self.totals.sums.count_index_row(&name, !existed);
             if existed {
                 self.meta.remove(&name)?;
             } else {

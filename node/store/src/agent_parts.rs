@@ -16,10 +16,10 @@ use super::{
     ledger::new_message,
     letters::letter_row,
     moving::{ROW_BYTES, staged_name},
-    requests::RequestRow,
+    request_row::RequestRow,
     tables::{
-        IdKey, MessageRow, agent_key, agent_of, dead_key, decode, encode, is_outbox_key,
-        message_key, pending_key, stamped,
+        IdKey, MessageRow, agent_key, agent_of, dead_key, encode, is_outbox_key, message_key,
+        pending_key, stamped,
     },
     transaction::{Applied, Group},
 };
@@ -178,7 +178,7 @@ impl Group<'_> {
     fn import_requests(&mut self, requests: &[(IdKey, Vec<u8>)]) -> Applied<()> {
         let rows = requests
             .iter()
-            .map(|(id, row)| Ok((id, decode("requests", row)?)));
+            .map(|(id, row)| Ok((id, RequestRow::decode(id, row)?)));
         let rows = rows.collect::<Applied<Vec<(_, RequestRow)>>>()?;
         let sequence = self.take_sequence();
         for (id, row) in rows {

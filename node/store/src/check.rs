@@ -26,7 +26,7 @@ use super::{
     medium::{FileMedium, Verify},
     programs::ProgramFolder,
     replay::open_offline,
-    requests::RequestRow,
+    request_row::RequestRow,
     tables::{
         AGENTS, DEAD, KV, MESSAGES, META, MessageRow, PENDING, REQUESTS, USAGE, UsageRow, agent_of,
         decode, message_key, raw, split_dead_key, split_pending_key, split_stamp,
@@ -161,6 +161,9 @@ fn check_totals(txn: &ReadTransaction, report: &mut Report) -> Result<(), Storag
             sums.count_state(&tenant, bytes, true);
         }
     }
+    for row in meta.range(INDEX..format!("{INDEX}~").as_str())? {
+        sums.count_index_row(row?.0.value(), true);
+    }
     let mut expected = sums.into_rows();
     for prefix in [QUEUE, STORED] {
         for row in meta.range(prefix..format!("{prefix}~").as_str())? {
@@ -266,9 +269,8 @@ fn check_requests(txn: &ReadTransaction, report: &mut Report) -> Result<(), Stor
         Err(error) => return Err(storage(error)),
     };
     for row in table.iter()? {
-        let (_, row) = row?;
-        let request = read::<RequestRow>("requests", row.value(), report);
-        if let Some(Err(error)) = request.map(RequestRow::request) {
+        let (id, row) = row?;
+        if let Err(error) = RequestRow::decode(id.value(), row.value()) {
             report.add(error);
         }
     }

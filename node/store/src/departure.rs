@@ -20,8 +20,8 @@ use super::{
     expiry::Tails,
     handle::StoredLedger,
     parts::{Batches, PartSink},
-    requests::RequestRow,
-    tables::{IdKey, MessageRow, agent_of, decode, is_outbox_key, message_key},
+    request_row::{Reply, RequestRow},
+    tables::{IdKey, MessageRow, agent_of, is_outbox_key, message_key},
     transaction::Counters,
 };
 
@@ -63,8 +63,8 @@ impl Departure {
         with_waiting: bool,
         (requests, sink): (&mut Requests, PartSink<'_, E>),
     ) -> Result<(), E> {
-        let request: RequestRow = decode("requests", row).map_err(LedgerError::from)?;
-        let Some(agent) = self.id_of(request.receiver()) else {
+        let request = RequestRow::decode(&id, row).map_err(LedgerError::from)?;
+        let Some(agent) = self.id_of(&request.receiver) else {
             return Ok(());
         };
         let message = MessageId::from_uuid(Uuid::from_bytes(id));
@@ -74,7 +74,7 @@ impl Departure {
         {
             return Ok(());
         }
-        if request.is_open() && self.open.len() < OPEN_MAX {
+        if request.reply == Reply::Open && self.open.len() < OPEN_MAX {
             self.open.push(id);
         }
         requests.add(agent, (id, row.to_vec()), row.len(), sink)

@@ -29,7 +29,7 @@ use super::{
     medium::{FileMedium, Verify},
     programs::{ProgramError, ProgramFolder, digest},
     replay::open_offline,
-    requests::RequestRow,
+    request_row::RequestRow,
     tables::{
         AGENTS, DEAD, FORMAT, IdKey, KV, MESSAGES, MessageRow, PENDING, REQUESTS, RowError, USAGE,
         UsageRow, dead_key, decode, pending_key, raw, split_stamp,
@@ -277,8 +277,8 @@ fn export_replies(txn: &ReadTransaction, take: Take<'_>) -> Result<(), ExportErr
     };
     for row in table.iter()? {
         let (key, row) = row?;
-        let row: RequestRow = decode("requests", row.value())?;
-        if let Some(reply) = row.request()?.reply {
+        let row = RequestRow::decode(key.value(), row.value())?;
+        if let Some(reply) = row.request().reply {
             take(Row::StoredReply {
                 id: MessageId::from_uuid(Uuid::from_bytes(*key.value())).to_string(),
                 envelope: stored_envelope(&reply),

@@ -28,6 +28,11 @@ pub(super) fn index_row(key: &[u8]) -> Option<String> {
     ))
 }
 
+/// The name in a row of the index.
+pub(super) fn name_in(row: &str) -> Option<&str> {
+    Some(row.strip_prefix(INDEX)?.rsplit_once(END_OF_NAME)?.0)
+}
+
 fn split_row(row: &str) -> Option<(String, AgentId)> {
     let (name, owner) = row.strip_prefix(INDEX)?.rsplit_once(END_OF_NAME)?;
     Some((name.to_owned(), AgentId::from_uuid(owner.parse().ok()?)))

@@ -1,6 +1,6 @@
 //! Implements the actors' `Ledger`.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{borrow::Cow, collections::BTreeSet, sync::Arc};
 
 use caxton_actors::{
     envelope::Envelope,
@@ -22,7 +22,8 @@ use super::{
     moving::Remains,
     queue::{WAITING_MAX, WAITING_NEW_MAX},
     recent::Order,
-    requests::{RequestRow, StoredReply},
+    request_row::RequestRow,
+    requests::StoredReply,
     store::{KEY_BYTES_MAX, SMALL_BYTES},
     tables::{MessageRow, agent_key, agent_of, encode_sized, message_key},
     totals::entity_bytes,
@@ -365,6 +366,7 @@ impl StoredLedger {
                 },
                 key,
             },
+            Mark::IfKept(keys) => MarkRow::IfKept(keys),
             Mark::Done(id) => MarkRow::Done(message_key(id)),
             Mark::Retry { message, attempts } => MarkRow::Retry {
                 id: message_key(message),
@@ -392,11 +394,12 @@ impl StoredLedger {
         self.seal_writes(owner, &mut writes)?;
         let outgoing = (outgoing.iter()).map(|(to, envelope)| self.sealed_message(*to, envelope));
         let replies = replies.iter().map(|(request, reply)| {
-            let reply = self.sealing.seal_message(reply)?;
             Ok(StoredReply {
                 request: message_key(*request),
-                conversation: reply.conversation,
-                envelope: encode_sized(&*reply, ENVELOPE_BYTES + reply.content.len())?,
+                envelope: match self.sealing.seal_message(reply)? {
+                    Cow::Borrowed(_) => Arc::clone(reply),
+                    Cow::Owned(sealed) => Arc::new(sealed),
+                },
             })
         });
         let refused = (refused.into_iter()).map(|letter| self.sealed_letter(letter));
@@ -433,7 +436,11 @@ pub(super) fn written_bytes(writes: &Writes) -> usize {
 fn settlement_bytes(row: &SettlementRow) -> usize {
     let letter = match &row.mark {
         MarkRow::Dead(letter) => letter.letter.len(),
-        MarkRow::None | MarkRow::Done(_) | MarkRow::Retry { .. } | MarkRow::If { .. } => 0,
+        MarkRow::None
+        | MarkRow::Done(_)
+        | MarkRow::Retry { .. }
+        | MarkRow::If { .. }
+        | MarkRow::IfKept(_) => 0,
     };
     let writes = written_bytes(&row.writes);
     let outgoing: usize = row
@@ -441,7 +448,11 @@ fn settlement_bytes(row: &SettlementRow) -> usize {
         .iter()
         .map(|new| SMALL_BYTES + new.envelope.len())
         .sum();
-    let replies: usize = row.replies.iter().map(|reply| reply.envelope.len()).sum();
+    let replies: usize = row
+        .replies
+        .iter()
+        .map(|reply| ENVELOPE_BYTES + reply.envelope.content.len())
+        .sum();
     let refused: usize = row.refused.iter().map(|one| one.letter.len()).sum();
     SMALL_BYTES + letter + writes + outgoing + replies + refused
 }

@@ -85,6 +85,7 @@ mod read_letters;
 mod recent;
 mod removed;
 mod replay;
+mod request_row;
 mod requests;
 mod reserve;
 mod restored;

@@ -68,6 +68,13 @@ impl Group<'_> {
             MarkRow::None => {}
             MarkRow::Done(id) | MarkRow::Retry { id, .. } => self.refuse_lost(id)?,
             MarkRow::Dead(letter) => self.refuse_lost(&letter.id)?,
+            MarkRow::IfKept(keys) => {
+                for key in keys {
+                    if self.digest_of(&settlement.agent, key)?.is_none() {
+                        return Err(LedgerError::Changed.into());
+                    }
+                }
+            }
             MarkRow::If { id, key, value } => {
                 let is_pending = matches!(self.message(id)?, Some(MessageRow::Pending { agent, .. }) if agent == settlement.agent);
                 if !is_pending || self.digest_of(&settlement.agent, key)? != *value {
@@ -134,7 +141,7 @@ impl Group<'_> {
     /// Writes the mark. Returns `false`, and writes nothing, if the message is already settled.
     fn mark(&mut self, agent: &IdKey, mark: &MarkRow) -> Applied<bool> {
         match mark {
-            MarkRow::None | MarkRow::If { .. } => Ok(true),
+            MarkRow::None | MarkRow::If { .. } | MarkRow::IfKept(_) => Ok(true),
             MarkRow::Done(id) => self.mark_done(agent, id),
             MarkRow::Retry { id, attempts } => self.mark_retry(agent, id, *attempts),
             MarkRow::Dead(letter) => match self.message(&letter.id)? {

@@ -108,6 +108,7 @@ impl StorageMeter {
             after.dead_letters,
         );
         replace(&mut sum.requests, before.requests, after.requests);
+        replace(&mut sum.expiring, before.expiring, after.expiring);
         if *sum == StoredBytes::default() {
             tenants.remove(tenant);
         }

@@ -16,7 +16,7 @@ use super::{
     handle::StoredLedger,
     letters::REMOVED_KIND,
     recent::{Draft, Drafts, Excerpt, Keys, Lookup, Order, Table, TableKey, Tables},
-    requests::RequestRow,
+    request_row::RequestRow,
     tables::{
         IdKey, MessageRow, NODE_PREFIX, PairKey, RowError, UsageRow, agent_key, decode,
         is_outbox_key, kv_key, message_key, pending_key, raw, split_pending_key, split_stamp,
@@ -284,8 +284,7 @@ impl Reader<'_> {
         let Some(row) = found.row()? else {
             return Ok(None);
         };
-        let row: RequestRow = decode("requests", row.value())?;
-        let mut found = row.request()?;
+        let mut found = RequestRow::decode(&message_key(request), row.value())?.request();
         let state = self.message(request)?;
         if let Some(settled) = state.filter(|state| !matches!(state, MessageRow::Pending { .. }))
             && self.is_void(&found.receiver, settled.sequence())?

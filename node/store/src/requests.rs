@@ -6,88 +6,29 @@
 
 use std::sync::Arc;
 
-use caxton_actors::{envelope::Envelope, ports::KeyedRequest};
-use caxton_capabilities::{ConversationId, Digest, Principal, TraceId};
-use serde::{Deserialize, Serialize};
+use caxton_actors::envelope::Envelope;
+use caxton_capabilities::hex::hex;
 
 use super::{
     expiry::{BATCH_ROWS, is_client_key},
     recent::Order,
-    tables::{IdKey, PairKey, RowError, dead_key, decode, encode_sized, raw, split_dead_key},
+    request_row::{Reply, RequestRow, head_of},
+    tables::{IdKey, PairKey, dead_key, encode, split_dead_key},
     totals::CountedTable,
     transaction::{Applied, Group},
 };
 
-/// Stands in the place of a reply that an earlier release has deleted for lack of room. No envelope begins with it.
-const DELETED: u8 = 0;
-
-/// The usual size of a row without its reply.
-const ROW_BYTES: usize = 192;
-
-/// The row of a request.
-#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub(super) struct RequestRow {
-    /// When it was accepted, in milliseconds since the Unix epoch; 0 until it is stored. `remembered_ms` and `totals` read only
-    /// the first four fields, which MUST keep their places.
-    at_ms: u64,
-    conversation: ConversationId,
-    trace: TraceId,
-    receiver: Principal,
-    content: Digest,
-    /// The encoded envelope of the first reply; empty before it, and [`DELETED`] after it.
-    reply: Vec<u8>,
-}
-
-/// An encoded reply to store.
+/// A sealed reply to store.
 #[derive(Debug)]
 pub(super) struct StoredReply {
+    /// The id of the request, or that of its label.
     pub(super) request: IdKey,
-    pub(super) conversation: ConversationId,
-    pub(super) envelope: Vec<u8>,
+    pub(super) envelope: Arc<Envelope>,
 }
 
-impl RequestRow {
-    /// The row of a request that is not stored yet.
-    pub(super) fn of(request: &Envelope) -> Self {
-        Self {
-            at_ms: 0,
-            conversation: request.conversation,
-            trace: request.trace.trace,
-            receiver: request.receiver.clone(),
-            content: Digest::of(&request.content),
-            reply: Vec::new(),
-        }
-    }
-
-    /// The receiver of the request.
-    pub(super) const fn receiver(&self) -> &Principal {
-        &self.receiver
-    }
-
-    /// Whether its reply may still come.
-    pub(super) const fn is_open(&self) -> bool {
-        self.reply.is_empty()
-    }
-
-    fn is_reply_deleted(&self) -> bool {
-        self.reply == [DELETED]
-    }
-
-    pub(super) fn request(self) -> Result<KeyedRequest, RowError> {
-        let is_reply_lost = self.is_reply_deleted();
-        let reply: Option<Arc<Envelope>> = match self.reply.as_slice() {
-            [] | [DELETED] => None,
-            reply => Some(Arc::new(decode("requests", reply)?)),
-        };
-        Ok(KeyedRequest {
-            conversation: self.conversation,
-            trace: self.trace,
-            receiver: self.receiver,
-            content: self.content,
-            reply,
-            is_reply_lost,
-        })
-    }
+/// The row of `meta` with the id of the request that has this label.
+fn label_name(label: &IdKey) -> String {
+    format!("label/{}", hex(label))
 }
 
 impl Group<'_> {
@@ -101,6 +42,9 @@ impl Group<'_> {
             self.request_times
                 .insert(&dead_key(row.at_ms, id), [].as_slice())?;
         }
+        if let Some(label) = &row.label {
+            self.put_meta(&label_name(label), &encode(id)?)?;
+        }
         self.put_request(id, &row)
     }
 
@@ -109,11 +53,19 @@ impl Group<'_> {
     /// SECURITY: ids of requests can be guessed from their keys, but their conversations cannot. So only an agent that
     /// takes part in the conversation can reply, as for a request that waits.
     pub(super) fn put_reply(&mut self, reply: &StoredReply) -> Applied<()> {
-        let id = &reply.request;
-        match self.remembered(id)? {
-            Some(row) if row.reply.is_empty() && row.conversation == reply.conversation => {
-                let reply = reply.envelope.clone();
-                self.put_request(id, &RequestRow { reply, ..row })
+        let (id, row) = match self.remembered(&reply.request)? {
+            Some(row) => (reply.request, Some(row)),
+            None => match self.meta_row(&label_name(&reply.request))? {
+                Some(id) => (id, self.remembered(&id)?),
+                None => return Ok(()),
+            },
+        };
+        match row {
+            Some(row)
+                if row.reply == Reply::Open && row.conversation == reply.envelope.conversation =>
+            {
+                let reply = Reply::Stored(Arc::clone(&reply.envelope));
+                self.put_request(&id, &RequestRow { reply, ..row })
             }
             Some(_) | None => Ok(()),
         }
@@ -123,7 +75,7 @@ impl Group<'_> {
     pub(super) fn forget_reply(&mut self, id: &IdKey) -> Applied<()> {
         match self.remembered(id)? {
             Some(row) => {
-                let reply = Vec::new();
+                let reply = Reply::Open;
                 self.put_request(id, &RequestRow { reply, ..row })
             }
             None => Ok(()),
@@ -159,21 +111,17 @@ impl Group<'_> {
     /// The row of a request. An unreadable one is treated as missing: `check` reports it.
     fn remembered(&self, id: &IdKey) -> Applied<Option<RequestRow>> {
         let row = self.requests.get(id)?;
-        Ok(row.and_then(|row| decode("requests", row.value()).ok()))
+        Ok(row.and_then(|row| RequestRow::decode(id, row.value()).ok()))
     }
 
-    /// When a request was remembered, without a copy of its reply, which can be large.
+    /// When a request was remembered.
     fn remembered_ms(&self, id: &IdKey) -> Applied<Option<u64>> {
         let row = self.requests.get(id)?;
-        Ok(row.and_then(|row| {
-            let content = raw("requests", row.value()).ok()?;
-            let (at_ms, _rest) = postcard::take_from_bytes::<u64>(content).ok()?;
-            Some(at_ms)
-        }))
+        Ok(row.and_then(|row| Some(head_of(row.value())?.0)))
     }
 
     fn put_request(&mut self, id: &IdKey, row: &RequestRow) -> Applied<()> {
-        let row = encode_sized(row, ROW_BYTES + row.reply.len())?;
+        let row = row.encode(id)?;
         let before = self.requests.insert(id, row.as_slice())?;
         let before = before.as_ref().map(|before| before.value());
         (self.totals).replace(CountedTable::Requests, id, before, Some(&row));
@@ -196,8 +144,16 @@ impl Group<'_> {
     }
 
     pub(super) fn remove_request(&mut self, id: &IdKey) -> Applied<()> {
-        if let Some(row) = self.requests.remove(id)? {
-            (self.totals).replace(CountedTable::Requests, id, Some(row.value()), None);
+        let Some(row) = self.requests.remove(id)? else {
+            return Ok(());
+        };
+        (self.totals).replace(CountedTable::Requests, id, Some(row.value()), None);
+        let label = RequestRow::decode(id, row.value()).map_or(None, |row| row.label);
+        // A later request may have the same label.
+        if let Some(name) = label.as_ref().map(label_name)
+            && self.meta_row(&name)? == Some(*id)
+        {
+            self.meta.remove(&name)?;
         }
         Ok(())
     }

@@ -28,7 +28,7 @@ pub(super) const FORMAT_WITHOUT_TOTALS: u32 = 6;
 pub(super) const FORMAT_WITHOUT_QUEUES: u32 = 5;
 /// The format of a store without a log: one of an earlier version, or a new one. It gets its log when it is opened.
 pub(super) const FORMAT_WITHOUT_LOG: u32 = 4;
-/// Version of the rows that this code writes, except for some agents (`agent_row`) and some of [`USAGE`].
+/// Version of the rows that this code writes, except for some agents (`agent_row`), [`REQUESTS`] and some of [`USAGE`].
 const ROW_VERSION: u8 = 1;
 
 /// An id as a key. Ids are UUIDs of version 7, whose byte order is roughly their order in time.
@@ -52,7 +52,7 @@ pub(super) const USAGE: Table<&'static IdKey> = TableDefinition::new("usage");
 pub(super) const AGENTS: Table<&'static IdKey> = TableDefinition::new("agents");
 /// Time and message id -> `DeadLetter`.
 pub(super) const DEAD: Table<&'static PairKey> = TableDefinition::new("dead-letters");
-/// Id of a request with an idempotency key -> `RequestRow` (`requests`).
+/// Id of a request with an idempotency key -> `RequestRow` (`request_row`).
 pub(super) const REQUESTS: Table<&'static IdKey> = TableDefinition::new("requests");
 /// Time and id of each row of [`REQUESTS`], to delete the oldest.
 pub(super) const REQUEST_TIMES: Table<&'static PairKey> = TableDefinition::new("request-times");

@@ -18,7 +18,7 @@ use super::{
     file::initialize,
     queue::{Gate, WAITING_BYTES_MAX, WAITING_MAX, WAITING_NEW_MAX},
     recent::OpenDatabase,
-    requests::RequestRow,
+    request_row::RequestRow,
     tables::{MessageRow, RowError, agent_key, decode, encode, message_key},
     transaction::{Bounds, Group, MarkRow, SettlementRow, StoredMessage},
     uncommitted::Uncommitted,
@@ -254,8 +254,10 @@ fn key_and_its_reply_are_kept_for_a_window_from_the_end_of_their_message() {
     at(&mut database, 5_000, |group| {
         let reply = crate::requests::StoredReply {
             request: new.id,
-            conversation: message(1).conversation,
-            envelope: encode(&message(2)).unwrap(),
+            envelope: Arc::new(Envelope {
+                conversation: message(1).conversation,
+                ..message(2)
+            }),
         };
         let replies = vec![reply];
         group
@@ -268,11 +270,8 @@ fn key_and_its_reply_are_kept_for_a_window_from_the_end_of_their_message() {
     for (now_ms, expected) in [(5_100, Some(message(2).id)), (5_101, None)] {
         assert_eq!(is_known(&mut database, now_ms, id), expected.is_some());
         let row = database.tables.requests.get(&new.id).unwrap();
-        let row = row.map(|row| decode::<RequestRow>("requests", row.value()).unwrap());
-        assert_eq!(
-            row.map(|row| row.request().unwrap().reply.unwrap().id),
-            expected
-        );
+        let row = row.map(|row| RequestRow::decode(&new.id, row.value()).unwrap());
+        assert_eq!(row.map(|row| row.request().reply.unwrap().id), expected);
     }
     let total = database.tables.meta.get(&"stored/acme".to_owned()).unwrap();
     assert!(total.is_none(), "nothing is left");
@@ -429,8 +428,11 @@ fn encoding_of_rows_is_stable() {
     let text = String::from_utf8_lossy(&encode(&Arc::new(message(1))).unwrap()).into_owned();
     let expected = "\u{1}\u{1e}msg_00000000000000000000000002\u{0}\u{b}acme/sender\u{d}acme/receiver\
         \u{1e}cnv_00000000000000000000000002\u{0}\u{1}\u{5}label\u{0}\u{1}\u{7}\u{a}text/plain\
-        \u{10}\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\u{1}\u{1}\0\0\0\u{20}00000000000000000000000000000001\u{3}";
+        \u{10}\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\u{1}\u{1}\0\0\0\u{20}00000000000000000000000000000001\0";
     assert_eq!(text, expected);
+    // The last byte is the span of an earlier release.
+    let earlier = [text.strip_suffix('\0').unwrap(), "\u{3}"].concat();
+    assert_eq!(decode("pending", earlier.as_bytes()), Ok(message(1)));
 }
 
 #[test]

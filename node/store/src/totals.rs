@@ -22,6 +22,7 @@ use std::{
 use caxton_actors::{
     envelope::Performative,
     ports::{EntityRecord, EntityTotals, QueueSize, StoredBytes},
+    runs::expiring_bytes,
 };
 use caxton_capabilities::{AgentId, TenantId};
 use redb::StorageError;
@@ -30,6 +31,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     agent_row::decode_agent,
     expiry::BATCH_ROWS,
+    index::name_in,
     read::{ReadError, Reader},
     recent::{LoggedTable, TableKey, Tables},
     tables::{IdKey, agent_key, agent_of, decode, encode, is_outbox_key, raw, split_stamp},
@@ -115,6 +117,13 @@ impl Sums {
         self.of_tenant(tenant.as_str(), is_added, |sum| sum.state += bytes);
     }
 
+    /// Counts a row of the index, if it stands for an ended run that waits for its deletion.
+    pub(super) fn count_index_row(&mut self, row: &str, is_added: bool) {
+        if let Some((tenant, bytes)) = name_in(row).and_then(expiring_bytes) {
+            self.of_tenant(tenant.as_str(), is_added, |sum| sum.expiring += bytes);
+        }
+    }
+
     /// Counts a row of a table with messages or requests.
     pub(super) fn count_row(
         &mut self,
@@ -170,7 +179,7 @@ impl Sums {
 pub(super) struct Totals {
     progress: Progress,
     /// Those of the open entry.
-    sums: Sums,
+    pub(super) sums: Sums,
     /// The tenants of agents and shards with a record, which takes long to decode.
     owners: HashMap<IdKey, TenantId>,
 }
@@ -228,9 +237,7 @@ fn tenant_of_message(row: &[u8], is_unsent: bool) -> Option<&str> {
 }
 
 fn tenant_of_request(row: &[u8]) -> Option<&str> {
-    let head = postcard::take_from_bytes(raw("requests", row).ok()?);
-    let (_at_ms, _conversation, _trace, receiver): (u64, &str, &str, &str) = head.ok()?.0;
-    tenant_in(receiver)
+    tenant_in(super::request_row::head_of(row)?.1)
 }
 
 /// The tenant in a row of `agents`.
@@ -331,6 +338,7 @@ impl Group<'_> {
                             removed.dead_letters,
                         ),
                         requests: changed(was.requests, added.requests, removed.requests),
+                        expiring: changed(was.expiring, added.expiring, removed.expiring),
                     }
                 })?;
             }

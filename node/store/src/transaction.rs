@@ -17,7 +17,8 @@ use super::{
     keys::KvExpected,
     recent::{Drafts, LoggedTable, Tables},
     removed::IdSet,
-    requests::{RequestRow, StoredReply},
+    request_row::RequestRow,
+    requests::StoredReply,
     tables::{
         IdKey, META_GROUPS, META_NEXT_SEQUENCE, NODE_PREFIX, PairKey, RowError, decode, encode,
         value_row,
@@ -83,6 +84,7 @@ pub(super) enum MarkRow {
         key: String,
         value: Option<Digest>,
     },
+    IfKept(Vec<String>),
 }
 
 /// An encoded dead letter.

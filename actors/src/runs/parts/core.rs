@@ -125,7 +125,7 @@ impl Head {
 }
 
 /// Of all keys of a run's parts. It is also the key of the head.
-pub(super) fn prefix(run: MessageId) -> String {
+pub(in crate::runs) fn prefix(run: MessageId) -> String {
     format!("{RUNS}parts/{run}/")
 }
 

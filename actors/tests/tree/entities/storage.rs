@@ -4,11 +4,16 @@ use caxton_actors::{
     envelope::Delivery::AtLeastOnce,
     gateway::{BusyWith, Pause, Refusal},
     ports::{Desired, Ledger as _, Reaction},
+    registry::Deployment,
 };
 use caxton_capabilities::Quota;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::{LASTING, Site, until};
-use crate::script::{Do, add};
+use crate::{
+    script::{Do, add},
+    stage::Stage,
+};
 
 const QUOTA: u64 = 64 << 10;
 
@@ -95,8 +100,46 @@ async fn reaction_whose_messages_exceed_the_quota_waits_until_others_are_handled
         sender.paused_for() == Some(Pause::Storage)
     })
     .await;
+    assert!(total(&site) <= QUOTA + QUOTA / 8, "{}", total(&site));
 
     site.set(Desired::Running).await;
     until("all are handled", || site.key("ann", "n") == "500").await;
     assert_eq!(site.store.dead_letter_count().unwrap(), 0);
+}
+
+#[tokio::test]
+async fn ended_runs_beyond_the_quota_refuse_only_new_work_until_they_expire() {
+    let site = limited().await;
+    let deployment = Deployment {
+        entities: Some(LASTING),
+        limits: [("journal_bytes".to_owned(), 1 << 20)].into(),
+        ..Stage::deployment(super::CHAT, 2, &[])
+    };
+    site.tree.registry.deploy(deployment, false).await.unwrap();
+    site.set(Desired::Stopped).await;
+    let mut accepted = 0;
+    while send(&site, "acme/chat/ann", &[add("n")]).await.is_ok() {
+        accepted += 1;
+    }
+    site.set(Desired::Running).await;
+    until("all are handled", || {
+        site.key("ann", "n") == accepted.to_string()
+    })
+    .await;
+    let stored = || site.store.tenant_storage(&"acme".parse().unwrap()).stored;
+    until("all are committed", || stored().messages == 0).await;
+    assert_eq!(site.store.dead_letter_count().unwrap(), 0);
+    assert!(
+        stored().expiring > QUOTA && stored().lasting_state() < QUOTA / 8,
+        "{:?}",
+        stored()
+    );
+    assert!(send(&site, "acme/chat/ann", &[add("n")]).await.is_err());
+
+    site.advance_clock(11 * 60);
+    let gateway = site.tree.gateway.clone();
+    let _expiry = AbortOnDropHandle::new(tokio::spawn(async move { gateway.expire_runs().await }));
+    until("they have expired", || stored().expiring == 0).await;
+    assert!(total(&site) < 4_096, "{:?}", stored());
+    assert_eq!(site.count("ann").await, (accepted + 1).to_string());
 }

@@ -10,7 +10,7 @@ use caxton_cluster_tests::{
 
 use super::{
     Site, configure, contains,
-    runs::{assert_repeated_once, site, until_calls, with_job},
+    runs::{RIGHTS, assert_repeated_once, site, until_calls, with_job},
     server::Server,
 };
 use crate::node::{binary, shell::three_nodes};
@@ -121,10 +121,16 @@ async fn workflow_is_approved_after_a_failover_and_makes_each_call_once() -> Res
         server,
     })?)?;
     site.sh("caxton cluster status --wait healthy --timeout 60s")?;
-    let id = site.begin_waiting("job/7", WORKFLOW).await?;
+    // Neither the deployment nor the message names a guarantee.
+    site.deploy("chat", &format!("--entities {RIGHTS}"))?;
+    fs::write(site.home.path().join("workflow"), WORKFLOW)?;
+    let id =
+        site.sh("caxton message send --to default/chat/7 --content-file workflow --jq .message")?;
+    let id = id.trim().to_owned();
+    site.until_state(&id, "waiting").await?;
     let approval = site.held(&id).await?;
 
-    let leader = site.sh("caxton entity show default/job/7 --jq .node")?;
+    let leader = site.sh("caxton entity show default/chat/7 --jq .node")?;
     if leader.contains("node-2") {
         second.kill()?;
     } else if leader.contains("node-3") {

@@ -107,7 +107,8 @@ fn storage(app: &App, registry: &mut Registry) {
         let room = app.tree.gateway.storage_room(&tenant);
         let (tenant, bytes) = (tenant.to_string(), room.stored());
         for (kind, bytes) in [
-            ("state", bytes.state),
+            ("state", bytes.lasting_state()),
+            ("expiring-runs", bytes.expiring),
             ("messages", bytes.messages),
             ("dead-letters", bytes.dead_letters),
             ("requests", bytes.requests),

@@ -78,6 +78,9 @@ impl Archive {
                     Ok(())
                 })?;
         }
+        if saved.bytes() > SavedEntity::BYTES_MAX {
+            caxton_actors::runs::remove_expiring(&mut saved.keys);
+        }
         check_size(address, &saved).map_err(ArchiveError::Source)?;
         let contents = Contents {
             keys: saved

@@ -15,9 +15,9 @@ use crate::{
     handle::StoredLedger,
     moving::ROW_BYTES,
     queue::WAITING_MAX,
-    requests::RequestRow,
+    request_row::RequestRow,
     store::SMALL_BYTES,
-    tables::{agent_key, decode, message_key},
+    tables::{agent_key, message_key},
     transaction::{Applied, Group},
 };
 
@@ -80,8 +80,8 @@ impl StoredLedger {
         self.each_row(
             |tables| &tables.requests,
             |id, row| {
-                let request: RequestRow = decode("requests", row)?;
-                if is_client_key(&id) && request.receiver().as_agent() == Some(address) {
+                let request = RequestRow::decode(&id, row)?;
+                if is_client_key(&id) && request.receiver.as_agent() == Some(address) {
                     idempotency_keys.push(id);
                 }
                 Ok::<_, LedgerError>(())

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use caxton_actors::{
     envelope::Envelope,
-    ports::{Ledger as _, Mark, Settlement},
+    ports::{Ledger as _, Mark, Settlement, label_id},
 };
 use caxton_capabilities::MessageId;
 use caxton_store::{Options, Store, check};
@@ -89,6 +89,30 @@ async fn only_the_first_reply_to_a_request_that_was_made_is_stored() {
     answer(&store, &asked, 7, Mark::Done(asked.id)).await;
     answer(&store, &asked, 8, Mark::None).await;
     assert_eq!(reply(&store, &asked), Some(reply_of(&asked, 7)));
+}
+
+#[tokio::test]
+async fn reply_that_names_a_label_is_stored_for_its_request_also_after_a_restart() {
+    let data = tempfile::tempdir().unwrap();
+    let request = Arc::new(Envelope {
+        reply_with: Some("order".into()),
+        ..Envelope::clone(&keyed(1))
+    });
+    let store = open(data.path());
+    store.accept(agent(0), Arc::clone(&request)).await.unwrap();
+    let handled = settlement(0, Mark::Done(request.id));
+    store.settle(handled).await.unwrap();
+    drop(store);
+    let store = open(data.path());
+    for (label, number, expected) in [("other", 8, None), ("order", 9, Some(message(9).id))] {
+        let named = label_id(&request.sender, request.conversation, label);
+        let later = Settlement {
+            replies: vec![(named, reply_of(&request, number))],
+            ..settlement(0, Mark::None)
+        };
+        store.settle(later).await.unwrap();
+        assert_eq!(reply(&store, &request).map(|reply| reply.id), expected);
+    }
 }
 
 #[tokio::test]

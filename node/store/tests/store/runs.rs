@@ -156,3 +156,22 @@ async fn conditional_settlement_needs_its_pending_message_and_its_value() {
     assert!(!replace(0, Some(2), 3).await, "a settled message");
     assert_eq!(store.kv_get(agent(0), "k").unwrap(), Some(vec![2]));
 }
+
+#[tokio::test]
+async fn deletion_of_kept_keys_is_refused_once_one_of_them_is_gone() {
+    let (_folder, store) = small_store();
+    let empty = Some(b"".as_slice());
+    let both = writes(0, &[("a", empty), ("b", empty)]);
+    store.settle(both).await.unwrap();
+    let delete = |kept: &[&str], key| {
+        let mark = Mark::IfKept(kept.iter().map(|&key| key.to_owned()).collect());
+        store.settle(Settlement {
+            mark,
+            ..writes(0, &[(key, None)])
+        })
+    };
+    delete(&["a", "b"], "a").await.unwrap();
+    let refused = delete(&["b", "a"], "b").await;
+    assert!(matches!(refused, Err(LedgerError::Changed)));
+    assert_eq!(store.kv_get(agent(0), "b").unwrap(), Some(Vec::new()));
+}
