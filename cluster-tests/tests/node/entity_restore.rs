@@ -54,3 +54,25 @@ async fn entity_is_restored_only_if_it_is_missing_and_fits_into_its_agent() -> R
     deploy("--entities")?;
     restore("ada", 5, "its keys have format 2")
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deleted_agent_has_each_dead_letter_once_after_its_restore() -> Result<()> {
+    let (home, _node, operator) = node()?;
+    succeed(&home, "caxton agent deploy demo:script --name one")?;
+    let fail = async || operator.ask(durable("one", "request", "fail no")).await;
+    assert!(fail().await.is_err());
+    succeed(
+        &home,
+        "umask 077; echo passphrase-of-a-backup >pass; caxton backup saved --passphrase-file pass",
+    )?;
+    assert!(fail().await.is_err());
+    let letters = || succeed(&home, "caxton message dead-letters list -o name");
+    let before = letters()?;
+    assert_eq!(before.lines().count(), 2);
+    succeed(
+        &home,
+        "caxton agent delete one --yes && caxton restore saved --passphrase-file pass",
+    )?;
+    assert_eq!(letters()?, before);
+    Ok(())
+}

@@ -7,10 +7,13 @@ use std::{
 };
 
 use caxton_access::state::Access;
-use caxton_actors::{ports::Digest, registry::RegistryError};
+use caxton_actors::{
+    ports::{Digest, LedgerError, PartitionId},
+    registry::RegistryError,
+};
 use caxton_capabilities::{Address, AgentId};
 use caxton_metadata::{AgentRow, Change, Constraint};
-use caxton_store::{AgentPart, UNNUMBERED};
+use caxton_store::{AgentPart, DeadLetterFilter, FoundLetter, UNNUMBERED};
 use futures_util::{StreamExt as _, TryStreamExt as _, future::try_join_all, stream};
 use serde::{Deserialize, Serialize};
 
@@ -31,6 +34,7 @@ use crate::{
 
 /// Agents that are imported at the same time.
 const AT_ONCE: usize = 16;
+const LETTERS_AT_ONCE: usize = 256;
 
 /// A part of an agent.
 #[derive(Debug, Serialize, Deserialize)]
@@ -206,6 +210,34 @@ impl Partitions {
         Ok(entries)
     }
 
+    /// Purges the dead letters that a deleted agent has left in the ledger of this node, if its restore has brought them into a
+    /// partition that this node leads. Replaying both would deliver the message twice.
+    async fn purge_copied_letters(
+        &self,
+        restored: &BTreeSet<(PartitionId, Address)>,
+    ) -> Result<(), LedgerError> {
+        let led = restored.iter().filter_map(|(partition, agent)| {
+            Some((agent, self.led(*partition).ok()?.ledger.clone()))
+        });
+        let (led, own, mut after) = (BTreeMap::from_iter(led), &self.parts.store, None);
+        loop {
+            let scan =
+                own.scan_dead_letters(&DeadLetterFilter::default(), after, LETTERS_AT_ONCE)?;
+            let is_copied = |letter: &&FoundLetter| {
+                let ledger = letter.receiver.as_ref().and_then(|to| led.get(&*to.unit()));
+                ledger
+                    .is_some_and(|ledger| matches!(ledger.dead_letter(letter.message), Ok(Some(_))))
+            };
+            let copied = scan.found.iter().filter(is_copied);
+            let copied = Vec::from_iter(copied.map(|letter| letter.message));
+            own.purge_dead_letters(&copied).await?;
+            after = scan.next;
+            if after.is_none() {
+                return Ok(());
+            }
+        }
+    }
+
     async fn finish_restore(
         self: &Arc<Self>,
         mut entries: &[u8],
@@ -244,6 +276,9 @@ impl Partitions {
             )
             .await?;
         }
+        self.purge_copied_letters(&agents)
+            .await
+            .map_err(RegistryError::from)?;
         let agents = agents
             .iter()
             .map(|(_, one)| one.without_entity().into_owned());
