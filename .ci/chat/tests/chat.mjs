@@ -1,4 +1,4 @@
-// Two users chat on the page that ../check serves.
+// Two users chat on the page that ../check serves, and an operator calls its agent without any flag.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import fs from "node:fs";
@@ -35,6 +35,32 @@ async function send(user, text) {
 
 const pending = () => caxton("approval", "list", "--jq", ".items[].id");
 const history = (user) => caxton("agent", "kv", "get", `default/chat/${user}`, "history");
+const refunds = () => fs.statSync("refunds").size;
+
+/** Returns the name of that node. */
+function killNodeOf(user) {
+  const node = caxton("entity", "show", `default/chat/${user}`, "--jq", ".node");
+  process.kill(parseInt(fs.readFileSync(`${HOME}/.local/share/caxton/dev/up/${node}.pid`, "utf8")), "SIGKILL");
+  env.CAXTON_CONTEXT = JSON.parse(caxton("context", "list", "-o", "json")).items.at(node === "node-1" ? -1 : 0).name;
+  return node;
+}
+
+/** Until then a list asks the node too, and reports that it is incomplete. */
+const untilDown = (node) => until(() => caxton("cluster", "members", "--jq", `.items[] | select(.name == "${node}") | .state`) === "down");
+
+async function callWithoutFlags() {
+  const settings = { CAXTON_CONFIG: `${process.cwd()}/node.yaml`, CAXTON_COMPILE_CPU_MAX: "3m", CAXTON_COMPILE_WALL_MAX: "5m" };
+  execFileSync(binary, ["dev", "up"], { env: { ...env, ...settings }, stdio: "pipe" });
+  caxton("cluster", "status", "--wait", "healthy", "--timeout", "5m");
+  const before = refunds();
+  const run = caxton("message", "send", "--to", "default/chat/eve", "--content", "Refund item=lamp", "--jq", ".message");
+  const held = await until(pending);
+  await untilDown(killNodeOf("eve"));
+  assert.deepEqual([await until(pending), refunds()], [held, before]);
+  caxton("approval", "approve", held, "--yes");
+  assert.match(caxton("run", "wait", run, "--timeout", "3m"), /answer\(refunded lamp\)/);
+  assert.deepEqual([await calls("Refund item=lamp"), refunds()], [1, before + 1]);
+}
 
 async function chat() {
   const [page, answer] = await send("ada", "Refund item=tokens=8 gate=half");
@@ -43,14 +69,11 @@ async function chat() {
   assert.deepEqual([await answer(), await calls("refunded")], ["…", 0]);
   caxton("approval", "approve", held, "--yes");
   await until(async () => (await answer()).includes("w1"));
-  const node = caxton("entity", "show", "default/chat/ada", "--jq", ".node");
-  process.kill(parseInt(fs.readFileSync(`${HOME}/.local/share/caxton/dev/up/${node}.pid`, "utf8")), "SIGKILL");
+  const node = killNodeOf("ada");
   await until(async () => (await answer()).includes("r7"));
   assert.equal(await answer(), " r0 r1 r2 r3 r4 r5 r6 r7");
-  env.CAXTON_CONTEXT = JSON.parse(caxton("context", "list", "-o", "json")).items.at(node === "node-1" ? -1 : 0).name;
-  // Until then a list asks the node too, and reports that it is incomplete.
-  await until(() => caxton("cluster", "members", "--jq", `.items[] | select(.name == "${node}") | .state`) === "down");
-  assert.deepEqual([await calls("Refund item"), pending()], [1, ""]);
+  await untilDown(node);
+  assert.deepEqual([await calls("Refund item"), pending(), refunds()], [1, "", 1]);
 
   const [, other] = await send("bob", "Refund item=<b>ink</b>");
   caxton("approval", "approve", await until(pending), "--yes");
@@ -72,7 +95,7 @@ async function chatWithRealModel() {
 }
 
 try {
-  await (process.env.MODEL_URL ? chatWithRealModel() : chat());
+  await (process.env.MODEL_URL ? chatWithRealModel() : chat().then(callWithoutFlags));
 } finally {
   await browser.close();
 }
