@@ -17,7 +17,7 @@ use caxton_actors::{
     runs::Cancellation,
 };
 use caxton_capabilities::{MessageId, Principal, Quota};
-use tokio_util::task::AbortOnDropHandle;
+use tokio::task::JoinSet;
 
 use crate::{
     script::{pass, trap},
@@ -326,7 +326,8 @@ async fn runs_before_the_last_thousand_are_kept_until_their_time_has_passed() {
     })
     .await;
     let (gateway, mut ids) = (stage.tree.gateway.clone(), Vec::new());
-    let _expiry = AbortOnDropHandle::new(tokio::spawn(async move { gateway.expire_runs().await }));
+    let mut expiry = JoinSet::new();
+    expiry.spawn(async move { gateway.expire_runs().await });
     let keys = || stage.ledger.content.lock().unwrap().kv.len();
     let mut keys_of_thousand = 0;
     for number in 0..1_300 {

@@ -7,7 +7,7 @@ use caxton_actors::{
     registry::Deployment,
 };
 use caxton_capabilities::Quota;
-use tokio_util::task::AbortOnDropHandle;
+use tokio::task::JoinSet;
 
 use super::{LASTING, Site, until};
 use crate::{
@@ -138,7 +138,8 @@ async fn ended_runs_beyond_the_quota_refuse_only_new_work_until_they_expire() {
 
     site.advance_clock(11 * 60);
     let gateway = site.tree.gateway.clone();
-    let _expiry = AbortOnDropHandle::new(tokio::spawn(async move { gateway.expire_runs().await }));
+    let mut expiry = JoinSet::new();
+    expiry.spawn(async move { gateway.expire_runs().await });
     until("they have expired", || stored().expiring == 0).await;
     assert!(total(&site) < 4_096, "{:?}", stored());
     assert_eq!(site.count("ann").await, (accepted + 1).to_string());

@@ -91,7 +91,7 @@ fn budget_is_read_as_written_and_permits_no_more_callers() {
             }))),
             ..envelope(b"hello")
         };
-        let bytes = encode_message(&written, None, None, None, None, false).unwrap();
+        let bytes = encode_message(&written, written.trace.cause, None, None, None, false).unwrap();
         let (head, content) = decode_message(&bytes[1..]).unwrap();
         assert_eq!(
             head.envelope(content).ok(),
