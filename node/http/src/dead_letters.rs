@@ -113,7 +113,7 @@ fn may_operate(context: &HandlerContext, caller: &Caller, agent: &Address) -> bo
 
 /// The time of the oldest dead letter that the caller may replay to an agent.
 ///
-/// SECURITY: an older one than the agent was sent to an earlier holder of its name. Whoever deploys a program under that name could
+/// SECURITY: an older one than the agent was sent to an earlier agent of that name. An operator who deploys under that name could
 /// read it by a replay, so the action `replay` is not enough.
 pub(super) async fn replayable_since_ms(call: &Call, node: &Permitted, agent: &Address) -> u64 {
     if may_operate(&call.context, &call.caller, agent) {
