@@ -244,14 +244,9 @@ async fn agent_rights_stay_within_the_deployers_and_more_require_a_grant() -> Re
     let refused = deploy(&operator.client, one, &echo_with(Some(&more), false)).await;
     let refused = refused.unwrap_err();
     assert_eq!(refused.code, "CX0409", "{refused:?}");
-    assert!(
-        refused
-            .why
-            .contains(&"+ a new right: `send other/*`".to_owned()),
-        "{refused:?}"
-    );
-    assert!(
-        !refused.why.iter().any(|why| why.contains("acme/one")),
+    assert_eq!(
+        refused.why[1..],
+        ["+ a new right: `send other/*`"],
         "{refused:?}"
     );
     let given = deploy(&operator.client, one, &echo_with(Some(&more), true)).await?;
