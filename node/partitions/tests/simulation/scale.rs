@@ -52,24 +52,32 @@ async fn replicas_leaders_and_agents_spread_over_all_nodes_that_join_under_fault
         let layout = service.layout();
         (0..nodes).all(|node| (2..=4).contains(&layout.copies_on(&name(node))))
     };
-    for _ in 0..120 {
-        if is_even() {
-            break;
+    let comes_true = async |holds: &dyn Fn() -> bool| {
+        for _ in 0..120 {
+            if holds() {
+                break;
+            }
+            sleep(Duration::from_secs(1)).await;
         }
-        sleep(Duration::from_secs(1)).await;
-    }
-    assert!(is_even(), "{:#?}", service.layout().partitions);
+        holds()
+    };
+    let partitions = || service.layout().partitions.clone();
+    assert!(comes_true(&is_even).await, "{:#?}", partitions());
     world.until_healthy().await;
-    let layout = service.layout();
+    // A healthy cluster can still have moves before it: the planner changes a leader only in a round after the last copy has moved.
     let led_by = |node| {
+        let layout = service.layout();
         (layout.partitions.keys())
             .filter(|id| layout.preferred_leader(**id) == Some(&name(node)))
             .count()
     };
-    assert!((0..nodes).all(|node| led_by(node) <= 2));
-    assert!((1..=2 * PAIRS).all(|agent| world.partition_of(PartitionId(agent)).0 > 2 * PAIRS));
+    let is_led_evenly = || (0..nodes).all(|node| led_by(node) <= 2);
+    assert!(comes_true(&is_led_evenly).await, "{:#?}", partitions());
+    let has_moved = |agent| world.partition_of(PartitionId(agent)).0 > 2 * PAIRS;
+    let have_moved = || (1..=2 * PAIRS).all(has_moved);
+    assert!(comes_true(&have_moved).await, "agents have not moved");
     for history in world.finish().await {
         assert_eq!(history.violations(), []);
-        assert!(history.first.count > 10);
+        assert!(history.first.count > 10, "{}", history.first.count);
     }
 }
