@@ -172,11 +172,33 @@ impl Envelope {
     /// Whether `answer` is an answer to this message.
     #[must_use]
     pub fn is_answered_by(&self, answer: &Self) -> bool {
-        let labelled = |label: &Arc<str>| match &self.reply_with {
-            Some(own) => own == label,
+        self.is_named_by(answer.in_reply_to.as_deref())
+    }
+
+    fn is_named_by(&self, in_reply_to: Option<&str>) -> bool {
+        in_reply_to.is_some_and(|label| match &self.reply_with {
+            Some(own) => **own == *label,
             None => label.parse() == Ok(self.id),
-        };
-        answer.in_reply_to.as_ref().is_some_and(labelled)
+        })
+    }
+
+    /// Whether a message with these fields, from the agent that handles this one, is its reply.
+    #[must_use]
+    pub fn takes_as_reply(
+        &self,
+        receiver: &Principal,
+        performative: Performative,
+        in_reply_to: Option<&str>,
+    ) -> bool {
+        *receiver == self.sender && performative.can_reply() && self.is_named_by(in_reply_to)
+    }
+
+    /// Whether an agent has sent this as the reply to the message that it handled. Its node has checked that claim.
+    pub(crate) fn claims_to_reply(&self) -> bool {
+        self.trace.cause.is_some()
+            && self.in_reply_to.is_some()
+            && self.callers.is_empty()
+            && self.performative.can_reply()
     }
 }
 

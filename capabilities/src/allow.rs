@@ -37,8 +37,8 @@ pub struct Request<'a> {
     pub bytes: Option<u64>,
     /// The message's conversation.
     pub conversation: Option<ConversationId>,
-    /// Whether the message answers a call of its receiver. It then needs no right, but all caveats apply.
-    pub answers_call: bool,
+    /// Whether the message replies to one of its receiver. It then needs no right, but all caveats apply.
+    pub is_reply: bool,
 }
 
 impl<'a> Request<'a> {
@@ -55,7 +55,7 @@ impl<'a> Request<'a> {
             performative: None,
             bytes: None,
             conversation: None,
-            answers_call: false,
+            is_reply: false,
         }
     }
 }
@@ -175,7 +175,7 @@ impl Verified {
 }
 
 fn allows(terms: &Terms, request: &Request<'_>) -> Result<(), DeniedReason> {
-    if !request.answers_call && terms.rights.covering(request.right).is_none() {
+    if !request.is_reply && terms.rights.covering(request.right).is_none() {
         return Err(DeniedReason::Right);
     }
     allow(&terms.caveats, request)

@@ -52,8 +52,8 @@ pub struct Speech<'a> {
     pub conversation: Option<ConversationId>,
     /// The token that the runtime attached, verified under [`Trust::snapshot`], or the reason why it is missing.
     pub token: Result<&'a Verified, Refusal>,
-    /// Whether it answers a call. The receiver's runtime MUST pass it to the program only if that has asked the sender.
-    pub answers_call: bool,
+    /// Whether it is a reply. The runtime MUST pass it to the receiver's program only if that has written to the sender.
+    pub is_reply: bool,
 }
 
 impl Trust {
@@ -317,7 +317,7 @@ fn allowed(
         performative: speech.said.performative.parse().ok(),
         bytes: u64::try_from(speech.said.bytes).ok(),
         conversation: speech.conversation,
-        answers_call: speech.answers_call,
+        is_reply: speech.is_reply,
         // A clock outside all calendars allows nothing.
         ..Request::new(right, Moment::of(now).ok_or(Refusal::NoToken)?)
     };

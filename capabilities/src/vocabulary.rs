@@ -91,4 +91,13 @@ impl Performative {
     pub const fn is_durable_by_default(self) -> bool {
         !matches!(self, Self::Query)
     }
+
+    /// Whether a reply can have it. The others begin something new.
+    #[must_use]
+    pub const fn can_reply(self) -> bool {
+        !matches!(
+            self,
+            Self::Request | Self::Query | Self::Cfp | Self::Subscribe | Self::Cancel
+        )
+    }
 }

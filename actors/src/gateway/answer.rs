@@ -264,6 +264,7 @@ impl Gateway {
             token: None,
             is_signed: false,
             answers_call: false,
+            is_reply: false,
         };
         let now = self.now();
         let (permit, _) = self.route(&route_request, now).ok()?;

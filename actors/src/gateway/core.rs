@@ -60,6 +60,8 @@ pub struct RouteRequest<'a> {
     pub is_signed: bool,
     /// Whether it answers a call of the receiver.
     pub answers_call: bool,
+    /// Whether it replies to the message that its sender handles. As the answer to a call, it then needs no right.
+    pub is_reply: bool,
 }
 
 /// What a decision depends on besides the message.
@@ -82,6 +84,7 @@ impl<'a> RouteRequest<'a> {
             token: None,
             is_signed: false,
             answers_call: envelope.answered_call().is_some(),
+            is_reply: envelope.claims_to_reply(),
         }
     }
 
@@ -142,7 +145,8 @@ fn is_elsewhere(by: &By<'_>, agent: &Address) -> bool {
 
 /// [`route`] for a message that another node sent to an agent or a waiting request of this one. It is never forwarded again.
 ///
-/// SECURITY: nothing that the other node decided is taken over. Its word is needed only for who an operator is.
+/// SECURITY: nothing that the other node decided is taken over. Its word is needed only for who an operator is,
+/// and for whether a message is a reply.
 pub(super) fn route_arrived(
     by: &By<'_>,
     routes: &Routes,
@@ -203,7 +207,7 @@ fn authorize(
         said: route_request.said(),
         conversation: route_request.conversation,
         token: token.as_ref().map_err(Clone::clone),
-        answers_call: route_request.answers_call,
+        is_reply: route_request.answers_call || route_request.is_reply,
     };
     let right = Right::send(route_request.receiver);
     by.trust

@@ -4,7 +4,7 @@ use std::time::SystemTime;
 
 use caxton_capabilities::{
     Address, Denied, DeniedReason, Permit, Principal, Refusal as WhyDenied, Right, RuleName,
-    TokenRefused, TraceId, Trust,
+    TokenRefused, TraceId, Trust, Verified,
 };
 
 use super::{
@@ -52,6 +52,7 @@ impl Gateway {
             let receiver = &Principal::Agent(subscriber.clone());
             let copy = RouteRequest {
                 receiver,
+                is_reply: false,
                 ..*route_request
             };
             match self.route(&copy, self.now()) {
@@ -89,11 +90,33 @@ impl Gateway {
             token: None,
             is_signed: message.is_signed,
             answers_call: false,
+            is_reply: false,
         };
         let routed = self.route(&route_request, self.now());
         let (permit, _route) =
             routed.map_err(|reason| self.not_sent(&route_request, None, reason))?;
         Ok(permit.rule().clone())
+    }
+
+    /// Checks the right to send a message that only looks like the reply to `cause`, which its sender handles.
+    ///
+    /// SECURITY: a program can write any `in_reply_to`, and later checks no longer know what it has handled.
+    pub(super) fn require_right_unless_reply(
+        &self,
+        cause: &Envelope,
+        sent: &Envelope,
+        token: Option<&Verified>,
+    ) -> Result<(), Refusal> {
+        let named = sent.in_reply_to.as_deref();
+        if !sent.claims_to_reply() || cause.takes_as_reply(&sent.receiver, sent.performative, named)
+        {
+            return Ok(());
+        }
+        self.may_send(&RouteRequest {
+            token,
+            is_reply: false,
+            ..RouteRequest::of(sent)
+        })
     }
 
     /// Whether a message was refused only because this node has a wrong clock or is out of date, which will be mended.

@@ -477,6 +477,9 @@ impl Gateway {
     ) -> Result<Prepared, (Arc<Envelope>, Refusal)> {
         let token = message.authority.token.clone();
         let envelope = self.envelope_of(from, cause, message, now);
+        if let Err(refusal) = self.require_right_unless_reply(cause, &envelope, token.as_ref()) {
+            return Err((Arc::new(envelope), refusal));
+        }
         self.prepare_for(
             SentBy::Reaction,
             &from.home,

@@ -76,6 +76,9 @@ impl Gateway {
         message: NewMessage,
     ) -> Result<Accepted, Refusal> {
         let envelope = self.envelope_for(from, cause, message);
+        if let Some(cause) = cause {
+            self.require_right_unless_reply(cause, &envelope, None)?;
+        }
         self.commit_for(from, envelope, false).await
     }
 

@@ -357,3 +357,59 @@ async fn delegated_token_sealed_earlier_is_refused_after_a_revocation() {
     .await;
     assert_eq!(taken.lock().unwrap().len(), 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_the_reply_to_the_handled_message_needs_no_right() {
+    let stage = Stage::new().await;
+    let taken: Arc<Mutex<Vec<String>>> = Arc::default();
+    for name in [ASKER, OTHER] {
+        let (taken, world) = (Arc::clone(&taken), Arc::clone(&stage.world));
+        stage.play(name, move |handled| {
+            let mut reaction = Reaction::default();
+            match &handled.sender {
+                Principal::Operator(_) => {
+                    (reaction.sent).push(send(&world, HELPER, Authorship::default()));
+                }
+                Principal::Agent(_) => (taken.lock().unwrap())
+                    .push(format!("{name} {}", handled.performative.as_str())),
+                Principal::Node => {}
+            }
+            Ok(reaction)
+        });
+    }
+    let world = Arc::clone(&stage.world);
+    stage.play(HELPER, move |handled| {
+        if handled.sender == Principal::Node {
+            return Ok(Reaction::default());
+        }
+        let naming = |label: Arc<str>, performative, to| NewMessage {
+            in_reply_to: Some(label),
+            ..draft(world.message(), performative, to)
+        };
+        let sent = vec![
+            naming(handled.label(), Performative::Inform, OTHER),
+            naming(handled.label(), Performative::Request, ASKER),
+            naming("another".into(), Performative::Inform, ASKER),
+            naming(handled.label(), Performative::Agree, ASKER),
+        ];
+        Ok(Reaction {
+            sent,
+            ..Reaction::default()
+        })
+    });
+    for name in [ASKER, OTHER] {
+        stage.deploy(name, &[]).await;
+    }
+    let deployment = Deployment {
+        rights: vec!["send acme/tool".to_owned()],
+        ..Stage::deployment(HELPER, 1, &[])
+    };
+    stage.tree.registry.deploy(deployment, false).await.unwrap();
+
+    ask(&stage, Delivery::AtLeastOnce).await;
+    until(|| refused(&stage).len() + taken.lock().unwrap().len() == 4).await;
+    assert_eq!(*taken.lock().unwrap(), ["acme/asker agree"]);
+    for why in refused(&stage) {
+        assert!(why.ends_with("no right covers this request"), "{why}");
+    }
+}

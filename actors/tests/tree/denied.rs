@@ -53,6 +53,7 @@ async fn only_denied_messages_are_reported_with_sender_and_receiver() {
         token: None,
         is_signed: false,
         answers_call: false,
+        is_reply: false,
     };
     assert!(stage.tree.gateway.may_send(&route_request).is_err());
     let once = ("acme/spy".to_owned(), "default/victim".to_owned());

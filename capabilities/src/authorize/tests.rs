@@ -95,7 +95,7 @@ fn sends(trust: &Trust, sender: &str, to: &str, token: Result<&Verified, Refusal
         },
         conversation: "cnv_01h455vb4pex5vsknk084sn02q".parse().ok(),
         token,
-        answers_call: false,
+        is_reply: false,
     };
     let right = Right::send(&to.parse().unwrap());
     let decided = trust.authorize(&sender.parse().unwrap(), right, Some(&speech), now());

@@ -83,6 +83,7 @@ fn decision(
         token: None,
         is_signed: false,
         answers_call: false,
+        is_reply: false,
     };
     let mut times = Times::default();
     let until = Instant::now() + time;

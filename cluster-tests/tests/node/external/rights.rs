@@ -131,6 +131,23 @@ async fn reply_to_a_call_needs_no_right_to_send() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn reply_to_a_plain_message_needs_no_right_to_send() -> Result<()> {
+    let site = Site::with("").await?;
+    site.sh("caxton agent deploy demo:script --name caller; caxton agent deploy demo:echo --right 'http GET URL/*'")?;
+    let run = |script: &str| {
+        site.sh(&format!(
+            "caxton message send --wait -q --to caller --content '{script}'"
+        ))
+    };
+    // The script counts the `not-understood`, with which the echo replies to an `inform`, under this key.
+    run("set other 0\nsend echo x")?;
+    assert_eq!(run("ask echo behind it")?, "behind it");
+    assert_eq!(run("get other")?, "1");
+    assert_eq!(site.sh("caxton agent show echo --jq .failed")?, "0");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn policy_check_and_try_report_approval_rules() -> Result<()> {
     let site = Site::with("").await?;
     let rule = r#"@id("large") @approval forbid (principal, action == Action::"send", resource == Agent::"default/echo")

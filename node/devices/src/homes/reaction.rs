@@ -70,6 +70,11 @@ impl Devices {
                 token: None,
                 is_signed: false,
                 answers_call: is_reply && !handled.callers.is_empty(),
+                is_reply: handled.takes_as_reply(
+                    &message.receiver,
+                    message.performative,
+                    message.in_reply_to.as_deref(),
+                ),
             };
             match self.parts.messages.may_send(&route_request) {
                 Ok(()) => {}

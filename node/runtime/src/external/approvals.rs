@@ -180,6 +180,7 @@ impl Caller {
             token: message.authority.token.as_ref(),
             is_signed: false,
             answers_call: false,
+            is_reply: false,
         };
         match self.node.gateway.may_send(&request) {
             Err(refusal @ Refusal::Denied(_))

@@ -49,11 +49,13 @@ impl AgentHost {
         };
         let delivery = parsed.delivery.unwrap_or(envelope::Delivery::AtLeastOnce);
         let authorship = self.authority.authorship(&parsed.receiver);
+        let performative = performative_of(message.performative);
+        let named = message.in_reply_to.as_deref();
         let route_request = RouteRequest {
             sender: &me,
             receiver: &parsed.receiver,
             delivery,
-            performative: performative_of(message.performative),
+            performative,
             bytes: message.content.len(),
             conversation: parsed
                 .conversation
@@ -61,6 +63,9 @@ impl AgentHost {
             token: authorship.token.as_ref(),
             is_signed: false,
             answers_call: self.answers_call(&parsed.receiver, message),
+            is_reply: (self.authority.envelope()).is_some_and(|handled| {
+                handled.takes_as_reply(&parsed.receiver, performative, named)
+            }),
         };
         let gateway = &self.node.gateway;
         let permitted = gateway
