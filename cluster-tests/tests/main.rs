@@ -19,7 +19,9 @@ mod restored_access;
 mod scheduled_backups;
 mod tidy;
 
-use std::{env, path::Path, sync::LazyLock};
+use std::{env, path::Path, sync::LazyLock, thread};
+
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// The binary under test: the one that `CAXTON_TEST_BINARY` names, or the one that was built with the tests.
 #[expect(clippy::expect_used, reason = "no test can run without it")]
@@ -42,4 +44,14 @@ fn is_quick_build() -> bool {
     Path::new(binary())
         .parent()
         .is_some_and(|folder| folder.ends_with("debug"))
+}
+
+/// Waits until there is a core for one more production cluster. With less, nodes of the quick build lose their leases.
+async fn core_for_a_site() -> Option<SemaphorePermit<'static>> {
+    static CORES: LazyLock<Semaphore> =
+        LazyLock::new(|| Semaphore::new(thread::available_parallelism().map_or(1, usize::from)));
+    if !is_quick_build() {
+        return None;
+    }
+    CORES.acquire().await.ok()
 }

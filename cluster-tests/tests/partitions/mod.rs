@@ -16,11 +16,12 @@ use anyhow::{Result, anyhow};
 use caxton_cli::error::CliError;
 use caxton_cluster_tests::chaos::{Site, deploy_recorders};
 
-use crate::binary;
+use crate::{binary, core_for_a_site};
 
 /// Runs a test on a new cluster with the recorders, from the machine of the clients.
 fn on_site<T: Default + Send>(test: impl AsyncFnOnce(&mut Site) -> Result<T> + Send) -> Result<T> {
     let run = async {
+        let _core = core_for_a_site().await;
         let Some(mut site) = Site::create(binary()).await? else {
             return Ok(T::default());
         };

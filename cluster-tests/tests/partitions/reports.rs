@@ -1,8 +1,10 @@
 //! What commands say about agents whose node is gone or is about to go.
 
+use std::{cell::Cell, time::Duration};
+
 use anyhow::{Context as _, Result};
 use caxton_api::{
-    paths,
+    codes, paths,
     types::{Agent, Member, Page},
 };
 use caxton_cli::client::Request;
@@ -10,11 +12,40 @@ use caxton_cluster_tests::{
     chaos::Fault,
     operator::{Operator, durable, until},
 };
+use futures_util::future::try_join_all;
+use tokio::time::timeout;
 
 use crate::partitions::on_site;
 
 async fn agents(operator: &Operator) -> Result<Page<Agent>> {
     Ok(operator.client.call(Request::get(paths::AGENTS)).await?)
+}
+
+#[test]
+fn reads_that_a_silent_leader_has_received_are_answered_by_its_successor() -> Result<()> {
+    on_site(async |site| {
+        let operator = site.operator(0)?;
+        // This name hashes to partition 3.
+        operator.run("w-6", "demo:echo").await?;
+        let is_there = async || Ok((operator.agent("w-6").await?.node == "node-3").then_some(()));
+        until("the agent runs on node-3", is_there).await?;
+        let reads = Cell::new(0);
+        let read = async || loop {
+            match operator.agent("w-6").await {
+                Ok(agent) if agent.node != "node-3" => return Ok(()),
+                Ok(_) => reads.set(reads.get() + 1),
+                // The election can take longer than a request waits.
+                Err(error) if error.code == codes::NOT_READY.code => {}
+                Err(error) => return Err(anyhow::Error::from(error)),
+            }
+        };
+        let pause = async {
+            until("reads", async || Ok((reads.get() > 64).then_some(()))).await?;
+            site.inject(Fault::Pause, 2).await
+        };
+        let all = async { tokio::try_join!(try_join_all((0..32).map(|_| read())), pause) };
+        timeout(Duration::from_mins(2), all).await?.map(drop)
+    })
 }
 
 #[test]

@@ -174,6 +174,7 @@ fn on_site(
     test: impl AsyncFnOnce(&mut Site) -> Result<()>,
 ) -> Result<()> {
     let run = async {
+        let _core = crate::core_for_a_site().await;
         let Some(mut site) = Site::create_with(binary(), variables).await? else {
             return Ok(());
         };

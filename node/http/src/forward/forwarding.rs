@@ -277,7 +277,8 @@ impl Forwarding {
                 Err(error) => error,
             };
             // Only if nothing was done: other requests may have taken effect.
-            let may_repeat = matches!(error, SendError::NotLeader | SendError::Unreachable(_));
+            let may_repeat = matches!(error, SendError::NotLeader | SendError::Unreachable(_))
+                || (head.method.is_safe() && matches!(error, SendError::Lost(_)));
             if !may_repeat || Instant::now() + RETRY >= deadline {
                 return Err(error.into());
             }

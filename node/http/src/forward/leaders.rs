@@ -15,7 +15,7 @@ use caxton_partitions::{PartitionError, Partitions};
 use tokio::time::{Instant, sleep};
 
 use super::{body::RequestBody, forwarding::Forwarding, peers::SendError};
-use crate::problem::Answer;
+use crate::problem::{Answer, Failure};
 
 /// How long a request waits for a leader: several elections.
 const LEADER_WITHIN: Duration = Duration::from_secs(8);
@@ -63,14 +63,18 @@ pub(crate) async fn at_leader<F: Future<Output = Answer<Response>>>(
             continue;
         }
         let replaced = async {
-            while !is_gone() || other.is_none() || service.has_report(&leader) {
+            // A node that was only busy reports again, and then answers.
+            let mut heard = Instant::now();
+            while heard.elapsed() < REPLACED_GRACE {
                 sleep(10 * RETRY_AFTER).await;
+                if !is_gone() || other.is_none() || service.has_report(&leader) {
+                    heard = Instant::now();
+                }
             }
-            sleep(REPLACED_GRACE).await;
         };
         let response = tokio::select! {
             response = attempt(other.clone()) => response.unwrap_or_else(|failure| failure.into_response()),
-            () = replaced => return Err(SendError::Lost(leader.as_str().into()).into()),
+            () = replaced => return Ok(unanswered(leader.as_str().into())),
         };
         if response.status() != StatusCode::SERVICE_UNAVAILABLE || Instant::now() > deadline {
             return Ok(response);
@@ -89,8 +93,18 @@ pub(crate) async fn at_leader<F: Future<Output = Answer<Response>>>(
 #[derive(Clone, Copy)]
 struct Elsewhere;
 
+/// Marks the error for a request that a leader has not answered, and that may have taken effect.
+#[derive(Clone, Copy)]
+struct Unanswered;
+
+fn unanswered(leader: PeerName) -> Response {
+    let mut response = Failure::from(SendError::Lost(leader)).into_response();
+    response.extensions_mut().insert(Unanswered);
+    response
+}
+
 impl Forwarding {
-    /// Runs a request about an agent on the leader of its partition.
+    /// Runs a request about an agent on the leader of its partition. If that is lost, its successor answers one that only reads.
     pub(super) async fn to_partition(
         &self,
         partitions: &Partitions,
@@ -115,14 +129,18 @@ impl Forwarding {
             match self.peers().send(&leader, outgoing, &mut body).await {
                 Err(SendError::NotLeader | SendError::Unreachable(_)) => {
                     let mut response =
-                        crate::problem::Failure::from(PartitionError::no_leader(partition))
-                            .into_response();
+                        Failure::from(PartitionError::no_leader(partition)).into_response();
                     response.extensions_mut().insert(Elsewhere);
                     Ok(response)
                 }
+                Err(SendError::Lost(leader)) => Ok(unanswered(leader)),
                 sent => Ok(sent?),
             }
         };
-        at_leader(partitions, agent, partition, attempt).await
+        let response = at_leader(partitions, agent, partition, &attempt).await?;
+        if head.method.is_safe() && response.extensions().get::<Unanswered>().is_some() {
+            return at_leader(partitions, agent, partition, &attempt).await;
+        }
+        Ok(response)
     }
 }
