@@ -335,9 +335,10 @@ fn verdict(args: &SendArgs, sent: &Sent) -> Result<Exit, CliError> {
                 micros(millis(args.timeout) * 1_000)
             );
             let mut error = CliError::new(&explain::NO_ANSWER, Exit::TimedOut, what)
-                .why("the message was accepted and may still be processed")
+                .why("the message was accepted and may still be processed: a durable one waits while its agent is busy or stopped")
                 .fix(WAIT_LONGER)
-                .command(format!("caxton message trace {}", sent.message));
+                .command(format!("caxton message trace {}", sent.message))
+                .command(format!("caxton agent show {}", shell_word(&args.to)));
             error.trace = Some(sent.trace.clone().into());
             Err(error)
         }
