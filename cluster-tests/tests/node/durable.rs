@@ -3,9 +3,10 @@
 
 use anyhow::{Result, ensure};
 use caxton_api::{
-    paths,
-    types::{Deployment, SendMessage},
+    codes, paths,
+    types::{Deployment, Run, SendMessage},
 };
+use caxton_cli::client::Request;
 use caxton_cluster_tests::{
     clock::home_with_clock,
     guest::{
@@ -14,6 +15,7 @@ use caxton_cluster_tests::{
     },
     operator::{Operator, durable, message, until},
 };
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 use crate::node::{binary, node, stored_node};
 
@@ -233,6 +235,32 @@ async fn agent_that_was_deployed_with_a_clock_that_was_ahead_sends_after_a_resta
     })
     .await
     .map_err(|error| error.context(home.log().unwrap_or_default()))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_deletes_an_old_run_of_an_idle_agent_when_its_time_has_passed() -> Result<()> {
+    let Some((home, shift)) = home_with_clock(binary())? else {
+        return Ok(());
+    };
+    let _node = home.start_node(&[])?;
+    let operator = Operator {
+        client: home.client()?,
+    };
+    operator.run("echo", "demo:echo").await?;
+    let order = durable("echo", "request", "x");
+    let first = operator.send(&order, None).await?.message;
+    // The last thousand are kept for any time.
+    let later = stream::repeat(order).take(1_001);
+    let later = later.map(|order| operator.ask(order)).buffer_unordered(32);
+    later.try_for_each(async |_reply| Ok(())).await?;
+    let path = paths::fill(paths::RUN, &[&first]);
+    let is_gone = async || match operator.client.call::<Run>(Request::get(&path)).await {
+        Err(error) if error.code == codes::NOT_FOUND.code => Ok(Some(())),
+        found => Ok(found.map(|_run| None)?),
+    };
+    assert_eq!(is_gone().await?, None);
+    shift("+11m")?;
+    until("the run is deleted", is_gone).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
