@@ -191,6 +191,52 @@ fn key_of_a_deleted_agent_gets_its_outcome() -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn successor_handles_a_key_of_its_deleted_predecessor() -> Result<()> {
+    let home = Home::new(binary())?;
+    let _nodes = three_nodes(&home)?;
+    let deploy = |value: u8| {
+        format!(
+            "caxton agent deploy demo:script --name shop/desk
+             caxton message send --to shop/desk --content 'set n {value}' --wait"
+        )
+    };
+    let order =
+        "caxton message send -q --wait --to shop/desk --content 'add n' --idempotency-key order-1";
+    let replies = || succeed(&home, &format!("set -e; {order}; echo; {order}"));
+    let replies = || Ok::<_, anyhow::Error>(replies()?.split_whitespace().collect::<String>());
+    succeed(&home, &format!("set -e; {}", deploy(1)))?;
+    assert_eq!(replies()?, "22");
+
+    let delete = "caxton agent delete shop/desk --yes";
+    succeed(&home, &format!("set -e; {delete}; {}", deploy(2)))?;
+    assert_eq!(replies()?, "33");
+
+    succeed(&home, "caxton tenant delete shop --yes")?;
+    succeed(&home, "caxton tenant create shop")?;
+    let unknown = run(&home, order)?;
+    assert!(unknown.stderr.contains("CX0404"), "{unknown:?}");
+    succeed(&home, &format!("set -e; {}", deploy(3)))?;
+    assert_eq!(replies()?, "44");
+    Ok(())
+}
+
+#[test]
+fn wait_for_a_stopped_agent_ends_with_the_command_that_starts_it() -> Result<()> {
+    let home = Home::new(binary())?;
+    let _node = home.start_node(&[])?;
+    succeed(
+        &home,
+        "set -e; caxton agent deploy demo:echo; caxton agent stop echo",
+    )?;
+    let send = "caxton message send --to echo --content x --wait --timeout 1s";
+    let said = run(&home, send)?.stderr;
+    assert!(said.contains("default/echo is stopped"), "{said}");
+    assert!(said.contains("caxton agent start default/echo"), "{said}");
+    assert!(!said.contains("wait longer"), "{said}");
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_and_replies_count_for_the_quota_and_none_is_dropped_for_a_new_one() -> Result<()> {
     let home = Home::new(binary())?;

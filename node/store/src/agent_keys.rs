@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use caxton_actors::ports::{Digest, LedgerError};
+use caxton_actors::ports::{AgentRecord, Digest, LedgerError};
 
 use super::{
+    agent_row::decode_agent,
     index::index_row,
     keys::{KvExpected, KvWritten},
-    tables::{IdKey, agent_key, kv_key, raw, stamped, value_row},
+    tables::{IdKey, agent_key, kv_key, raw, split_stamp, stamped, value_row},
     transaction::{Applied, Group, KeyRow},
     usage::{UsageChange, is_entity},
 };
@@ -153,14 +154,21 @@ impl Group<'_> {
         self.save_agent(agent, record)
     }
 
+    /// The record of an agent, unless it is damaged.
+    pub(super) fn record_of(&self, agent: &IdKey) -> Applied<Option<AgentRecord>> {
+        let row = self.agents.get(agent)?;
+        Ok(row.and_then(|row| decode_agent(split_stamp("agents", row.value()).ok()?.1).ok()))
+    }
+
     /// Writes an agent's record, and returns the sequence number of this change.
     pub(super) fn save_agent(&mut self, agent: &IdKey, record: &[u8]) -> Applied<u64> {
         self.refuse_removed(agent)?;
-        if self.reserve.is_some() {
-            let before = self.agents.get(agent)?.map(|row| row.value().len());
-            if before.is_none_or(|before| record.len() > before + RECORD_GROWTH_MAX) {
-                self.refuse_on_full_disk()?;
-            }
+        let before = self.agents.get(agent)?.map(|row| row.value().len());
+        if before.is_none_or(|before| record.len() > before + RECORD_GROWTH_MAX) {
+            self.refuse_on_full_disk()?;
+        }
+        if before.is_none() {
+            self.forget_predecessor(&decode_agent(record)?.address)?;
         }
         let sequence = self.take_sequence();
         self.put_agent_row(agent, Some(&stamped(sequence, record)))?;

@@ -68,10 +68,14 @@ impl Departure {
             return Ok(());
         };
         let message = MessageId::from_uuid(Uuid::from_bytes(id));
-        if let Some(MessageRow::Pending { agent, .. }) = view.read(|reader| reader.message(message))?
+        let stays = view.read(|reader| match reader.message(message)? {
             // In an outbox it would be taken for a duplicate of itself.
-            && (!with_waiting || is_outbox_key(&agent))
-        {
+            Some(MessageRow::Pending { agent, .. }) => Ok(!with_waiting || is_outbox_key(&agent)),
+            // The next ledger would take it for valid.
+            Some(settled) => reader.is_void(&request.receiver, settled.sequence()),
+            None => Ok(false),
+        });
+        if stays? {
             return Ok(());
         }
         if request.reply == Reply::Open && self.open.len() < OPEN_MAX {

@@ -9,14 +9,13 @@ use caxton_actors::ports::{EntityRef, LedgerError};
 use futures_util::future::BoxFuture;
 
 use super::{
-    agent_row::decode_agent,
     entities::under,
     handle::StoredLedger,
     history::Erasure,
     queue::WAITING_MAX,
     recent::Order,
     store::SMALL_BYTES,
-    tables::{IdKey, agent_of, decode, encode, split_stamp},
+    tables::{IdKey, agent_of, decode, encode},
     transaction::{Applied, Group},
 };
 
@@ -82,10 +81,7 @@ impl Group<'_> {
         unit: &IdKey,
         entity: Option<&EntityRef>,
     ) -> Applied<Option<ErasureRow>> {
-        let row = self.agents.get(unit)?;
-        let record =
-            row.and_then(|row| decode_agent(split_stamp("agents", row.value()).ok()?.1).ok());
-        let Some(record) = record else {
+        let Some(record) = self.record_of(unit)? else {
             return Ok(None);
         };
         let (address, key) = match entity {

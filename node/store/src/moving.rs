@@ -266,6 +266,9 @@ impl StoredLedger {
         let removed = self.submit(SMALL_BYTES, WAITING_MAX, move |group| {
             let erasure = group.erasure_row(&agent, None)?;
             group.put_erasure(erasure)?;
+            if let Some(record) = group.record_of(&agent)? {
+                group.mark_removed(&record.address)?;
+            }
             group.put_agent_row(&agent, None)?;
             group.removed_now.push(agent);
             let is_done = group.delete_part(&agent, remains)?;

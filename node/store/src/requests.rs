@@ -4,16 +4,19 @@
 //! made is deleted when that node no longer waits, or a window after its acceptance. Nothing is deleted for lack of room: the rows
 //! count towards the total of the receiver's tenant.
 
-use std::sync::Arc;
+use std::{ops::Bound, sync::Arc};
 
-use caxton_actors::envelope::Envelope;
-use caxton_capabilities::hex::hex;
+use caxton_actors::{envelope::Envelope, ports::LedgerError};
+use caxton_capabilities::{TenantId, hex::hex};
 
 use super::{
     expiry::{BATCH_ROWS, is_client_key},
+    handle::StoredLedger,
+    queue::WAITING_MAX,
     recent::Order,
     request_row::{Reply, RequestRow, head_of},
-    tables::{IdKey, PairKey, dead_key, encode, split_dead_key},
+    store::SMALL_BYTES,
+    tables::{IdKey, MessageRow, PairKey, dead_key, encode, split_dead_key},
     totals::CountedTable,
     transaction::{Applied, Group},
 };
@@ -31,7 +34,54 @@ fn label_name(label: &IdKey) -> String {
     format!("label/{}", hex(label))
 }
 
+impl StoredLedger {
+    /// Deletes the ended requests to a deleted tenant with their replies and ids, and returns their number. It reads all requests.
+    ///
+    /// # Errors
+    /// The ledger has failed, and some may be deleted.
+    pub async fn erase_requests(&self, tenant: &TenantId) -> Result<usize, LedgerError> {
+        let (prefix, mut from, mut erased) = (format!("{tenant}/"), Bound::Unbounded, 0);
+        loop {
+            let (ids, last) = self.read(|reader| {
+                let keys = (from, Bound::Unbounded);
+                let found = reader
+                    .select(|tables| tables.requests.excerpt(keys, Order::Ascending, BATCH_ROWS))?;
+                let (mut ids, mut last) = (Vec::new(), None);
+                for row in found.rows()?.take(BATCH_ROWS) {
+                    let (id, row) = row?;
+                    let receiver = head_of(row.value()).map(|(_, receiver)| receiver);
+                    ids.extend(receiver.filter(|to| to.starts_with(&prefix)).map(|_| id));
+                    last = Some(id);
+                }
+                Ok((ids, last))
+            })?;
+            let Some(last) = last else {
+                return Ok(erased);
+            };
+            from = Bound::Excluded(last);
+            // Also without any, so that a long search lets other tasks run.
+            let bytes = SMALL_BYTES.saturating_mul(ids.len().max(1));
+            erased +=
+                (self.submit(bytes, WAITING_MAX, move |group| group.erase_ended(&ids))).await?;
+        }
+    }
+}
+
 impl Group<'_> {
+    fn erase_ended(&mut self, ids: &[IdKey]) -> Applied<usize> {
+        let mut erased = 0;
+        for id in ids {
+            if let Ok(Some(MessageRow::Pending { .. } | MessageRow::Dead { .. })) = self.message(id)
+            {
+                continue;
+            }
+            self.messages.remove(id)?;
+            self.remove_request(id)?;
+            (self.changed, erased) = (true, erased + 1);
+        }
+        Ok(erased)
+    }
+
     /// Remembers a new request.
     pub(super) fn remember(&mut self, id: &IdKey, request: &RequestRow) -> Applied<()> {
         let row = RequestRow {

@@ -1,4 +1,5 @@
-//! Lets the record of handled messages go back in time when an agent or entity is restored from a backup.
+//! Lets the record of handled messages go back in time when an agent or entity is restored from a backup, and begin anew for
+//! an agent that gets the name of a deleted one.
 //!
 //! The ids of handled messages belong to the ledger, and outlive their receiver. A restored run sends its messages again under the same
 //! ids, and a client repeats its idempotency key. The restored keys do not contain the effects of these messages, so they are not
@@ -9,6 +10,9 @@
 //! an id is known already, so usual messages pay nothing.
 //!
 //! A mark is a row of `messages` under a hash of the address. It expires like an idempotency key, and so after the ids that it voids.
+//!
+//! A deleted agent's ids stay valid, so that a client which repeats its key learns the outcome. The deletion leaves a mark of another
+//! kind, and only the creation of a successor voids them.
 
 use caxton_capabilities::{Address, Digest, Principal};
 use redb::StorageError;
@@ -25,6 +29,10 @@ fn mark_id(name: impl std::fmt::Display) -> IdKey {
     let digest = Digest::of(format!("caxton/restored/v1\0{name}").as_bytes());
     let bytes = digest.0.first_chunk().copied().unwrap_or_default();
     Builder::from_custom_bytes(bytes).into_uuid().into_bytes()
+}
+
+fn removal_id(address: &Address) -> IdKey {
+    mark_id(format_args!("removed\0{address}"))
 }
 
 /// The marks that apply to an agent, or to an entity and its shard.
@@ -58,10 +66,24 @@ impl Group<'_> {
         self.put_mark(&mark_id(address), sequence)
     }
 
-    /// Voids the ids so far for one entity.
-    pub(super) fn mark_restored(&mut self, entity: &Address) -> Applied<()> {
+    /// Voids the ids so far for one agent or entity.
+    pub(super) fn void_ids_of(&mut self, receiver: &Address) -> Applied<()> {
         let sequence = self.take_sequence();
-        self.put_mark(&mark_id(entity), sequence)
+        self.put_mark(&mark_id(receiver), sequence)
+    }
+
+    /// Notes that the agent with this address is deleted.
+    pub(super) fn mark_removed(&mut self, address: &Address) -> Applied<()> {
+        let sequence = self.take_sequence();
+        self.put_mark(&removal_id(address), sequence)
+    }
+
+    /// Voids the ids of a deleted agent that had the address of a new one.
+    pub(super) fn forget_predecessor(&mut self, address: &Address) -> Applied<()> {
+        if self.messages.remove(&removal_id(address))?.is_some() {
+            self.void_ids_of(address)?;
+        }
+        Ok(())
     }
 
     /// Keeps an idempotency key valid whose effect is in the imported keys. `sequence` MUST be a new one.

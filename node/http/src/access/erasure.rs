@@ -1,4 +1,4 @@
-//! Erases the agents, messages, dead letters, traces and logs of tenants that are being deleted. `contents` erases the traces and logs
+//! Erases the agents, messages, dead letters, stored replies, traces and logs of tenants that are being deleted. `contents` erases the traces and logs
 //! of single agents and entities.
 //!
 //! Each node erases them in the ledgers that it writes, and reports those in its row `erased/NODE`. The leader frees the name when
@@ -80,7 +80,7 @@ async fn round(
     progress: &mut Progress,
 ) -> Result<(), RoundError> {
     let mut empty = Ledgers::new();
-    let mut erased = erase(app, &deletion.0, &mut empty).await;
+    let mut erased = erase(app, &deletion.0, &progress.report.erased, &mut empty).await;
     // The node's own ledger stands for its traces and logs too. It is empty only when no node has an agent of the tenant.
     if empty.contains(&None)
         && !progress.report.erased.contains(&None)
@@ -98,8 +98,14 @@ async fn round(
     erased
 }
 
-/// Adds the ledgers to `empty` that had nothing of a tenant without agents.
-async fn erase(app: &App, tenant: &TenantId, empty: &mut Ledgers) -> Result<(), RoundError> {
+/// Adds the ledgers to `empty` that had nothing of a tenant without agents. Those that are `reported` need no search for
+/// its requests, which takes long.
+async fn erase(
+    app: &App,
+    tenant: &TenantId,
+    reported: &Ledgers,
+    empty: &mut Ledgers,
+) -> Result<(), RoundError> {
     let is_listed = app.cluster.as_ref().is_some_and(|cluster| {
         directory::has_agents(&cluster.control, &cluster.state().borrow(), tenant)
     });
@@ -117,8 +123,15 @@ async fn erase(app: &App, tenant: &TenantId, empty: &mut Ledgers) -> Result<(), 
     }
     let mut result = Ok(());
     for ledger in app.ledgers() {
-        match purge(&ledger, tenant).await {
-            Ok(purged) => empty.extend((purged == 0).then(|| ledger.partition())),
+        let erased = async {
+            let mut rows = purge(&ledger, tenant).await?;
+            if !reported.contains(&ledger.partition()) {
+                rows += ledger.erase_requests(tenant).await?;
+            }
+            Ok(rows)
+        };
+        match erased.await {
+            Ok(rows) => empty.extend((rows == 0).then(|| ledger.partition())),
             Err(error) => result = Err(error),
         }
     }

@@ -129,7 +129,7 @@ impl Group<'_> {
         let usage = self.usage_after(&key, &saved.keys)?;
         // INVARIANT: the first write, because it is the last step that can be refused.
         self.import_messages(&shard, &saved.messages)?;
-        self.mark_restored(address)?;
+        self.void_ids_of(address)?;
         let sequence = self.take_sequence();
         for id in &saved.idempotency_keys {
             if self.messages.get(id)?.is_some() {

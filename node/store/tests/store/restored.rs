@@ -164,3 +164,55 @@ async fn only_the_restored_entity_goes_back_in_time() {
     assert!(!handle(&store, 0, ann.key(), &before).await);
     assert!(!handle(&store, 0, bob.key(), &of_bob).await);
 }
+
+#[tokio::test]
+async fn keys_of_a_deleted_agent_are_void_for_its_successor_and_do_not_move_with_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = open(folder.path());
+    let [again, old] = [1, 2].map(|number| keyed(number, "acme/stock"));
+    store.save_agent(record(0, "acme/stock")).await.unwrap();
+    for message in [&again, &old] {
+        assert!(handle(&store, 0, agent(0), message).await);
+    }
+    store.remove_agent(agent(0), 1).await.unwrap();
+    assert!(store.keyed_request(old.id).unwrap().is_some());
+
+    let successor = record(1, "acme/stock");
+    store.save_agent(successor.clone()).await.unwrap();
+    assert_eq!(store.keyed_request(old.id).unwrap(), None);
+    assert!(handle(&store, 1, agent(1), &again).await);
+    // A change of its record voids nothing.
+    store.save_agent(successor.clone()).await.unwrap();
+    assert!(!handle(&store, 1, agent(1), &again).await);
+
+    let mut moved = Vec::new();
+    let mut keep = |_, part| {
+        if let AgentPart::Requests(requests) = part {
+            moved.extend(requests.into_iter().map(|(id, _)| id));
+        }
+        Ok::<_, LedgerError>(())
+    };
+    let view = store.view().unwrap();
+    view.export_agents(&[successor], &mut keep).unwrap();
+    assert_eq!(moved, [again.id.uuid().into_bytes()]);
+    drop((view, store));
+    assert!(check(folder.path()).unwrap().is_sound());
+}
+
+#[tokio::test]
+async fn erasure_of_a_tenant_deletes_only_its_requests() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = open(folder.path());
+    let (erased, kept) = (keyed(1, "acme/stock"), keyed(2, "acme-2/stock"));
+    for (number, address, message) in [(0, "acme/stock", &erased), (1, "acme-2/stock", &kept)] {
+        store.save_agent(record(number, address)).await.unwrap();
+        assert!(handle(&store, number, agent(number), message).await);
+    }
+    store.remove_agent(agent(0), 1).await.unwrap();
+    let tenant = "acme".parse().unwrap();
+    assert_eq!(store.erase_requests(&tenant).await.unwrap(), 1);
+    assert_eq!(store.keyed_request(erased.id).unwrap(), None);
+    assert!(store.keyed_request(kept.id).unwrap().is_some());
+    drop(store);
+    assert!(check(folder.path()).unwrap().is_sound());
+}
