@@ -138,7 +138,7 @@ pub(crate) fn api_port(data: &Path) -> Option<u16> {
 fn locked(error: &dyn Error) -> CliError {
     let what = "the data folder cannot be unlocked";
     let error = CliError::new(&explain::STORE, Exit::Failed, what).because(error);
-    error.fix("check encryption.key_file in the configuration, or CAXTON_ENCRYPTION_KEY_FILE; if the key of encrypted data is missing, restore it from your copy, because a new one cannot open them")
+    error.fix("check encryption.key_file in the configuration, or CAXTON_ENCRYPTION_KEY_FILE")
 }
 
 /// Makes the folder of a new node an encrypted one, if a key is configured or is the default. Unlocks one that is encrypted already.

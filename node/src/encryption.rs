@@ -35,6 +35,11 @@ pub enum EncryptionError {
         "data folder `{0}` is encrypted: set encryption.key_file (CAXTON_ENCRYPTION_KEY_FILE) or encryption.key to its key-encryption key"
     )]
     NoKey(PathBuf),
+    /// The folder is encrypted, and the file of its key does not exist.
+    #[error(
+        "data folder `{0}` is encrypted, and its key `{1}` does not exist: put your copy of that file back, because a new key cannot open the data"
+    )]
+    LostKey(PathBuf, PathBuf),
     /// A configured key cannot be read.
     #[error(transparent)]
     Key(#[from] KekError),
@@ -118,7 +123,14 @@ fn kek(
     folder: &Path,
 ) -> Result<Option<Kek>, EncryptionError> {
     match (file, key) {
-        (Some(file), _) => Ok(Some(Kek::read(file, folder)?)),
+        (Some(file), _) => match Kek::read(file, folder) {
+            Err(KekError::File(error))
+                if error.source.kind() == io::ErrorKind::NotFound && is_encrypted(folder) =>
+            {
+                Err(EncryptionError::LostKey(folder.to_owned(), file.clone()))
+            }
+            read => Ok(Some(read?)),
+        },
         (None, Some(key)) => Ok(data_folder::read(providers, key, folder)?),
         (None, None) => Ok(None),
     }

@@ -14,8 +14,8 @@ pub enum ClusterCommand {
     /// Create a production cluster: its certificate authority and its first member
     #[command(
         after_help = "Works offline. The CA is stored in DIR/pki/ca, its keys encrypted with the passphrase: keep the two apart.
-It also creates data.key, which encrypts DIR, and secrets.key, which encrypts secrets. Both are beside the configuration
-file, or in /etc/caxton. Keep copies elsewhere.
+It also creates data.key, which encrypts DIR, and secrets.key, which encrypts secrets. Both are in /etc/caxton, or beside the
+configuration file that CAXTON_CONFIG names. Keep copies elsewhere, and copy secrets.key to the other nodes.
 Certificates for the mesh use ML-DSA-87, those for browsers P-384."
     )]
     Init(InitCluster),

@@ -87,7 +87,7 @@ pub struct SettingFlags {
     /// Topic to which the agent is subscribed; repeatable
     #[arg(long = "topic", value_name = "TOPIC", help_heading = "Program")]
     pub topics: Vec<String>,
-    /// Schedule, NAME=CRON and optionally a time zone, such as 'nightly=30 2 * * * Europe/Vienna'; repeatable
+    /// Schedule, NAME=CRON and optionally a time zone, such as 'nightly=30 2 * * * Europe/Vienna'; repeatable. These replace all earlier schedules
     #[arg(long = "schedule", value_name = "NAME=CRON", help_heading = "Program")]
     pub schedules: Vec<String>,
     /// Right of the agent's capability token, `ACTION PATTERN`, such as 'send acme/*', 'http GET https://api.example.com/v1/*',

@@ -38,6 +38,7 @@ Environment variables. They take precedence over the context, and flags over the
   CAXTON_CA_FILE    PEM file with the certificates to trust
   CAXTON_API_KEY    the API key itself
   CAXTON_TENANT     tenant of agent names that are given without one
+  CAXTON_CONFIG     configuration file of a node, in place of /etc/caxton/node.yaml
   CAXTON_DEVICE_DIR, CAXTON_AGENT_SOCKET
                     folder and socket of a remote agent on its device
   XDG_CONFIG_HOME   folder of the contexts: $XDG_CONFIG_HOME/caxton, or ~/.config/caxton

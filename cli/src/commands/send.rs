@@ -13,7 +13,7 @@ use std::{
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use caxton_api::{
     paths,
-    types::{Message, SendMessage, Sent, Trace},
+    types::{Agent, Message, SendMessage, Sent, Trace},
 };
 use caxton_capabilities::{Principal, Reason};
 use reqwest::Method;
@@ -37,6 +37,8 @@ use crate::{
 
 /// Time for the transfer, in addition to the time for the reply.
 const TRANSFER: Duration = Duration::from_secs(15);
+/// How long an error is delayed for the state of the agent.
+const STATE_WITHIN: Duration = Duration::from_secs(3);
 /// A text with more control characters is sent as base64.
 const CONTROLS_MAX: usize = 1_024;
 
@@ -68,7 +70,7 @@ pub(super) async fn run(app: &App, mut args: SendArgs) -> Result<Exit, CliError>
     };
     drop(progress);
     let sent = match sent {
-        Err(error) => return Err(suggest_agent(&client, &args.to, advise_to_wait(error)).await),
+        Err(error) => return Err(advised(&client, &args.to, error).await),
         Ok(sent) => sent,
     };
     let trace = if args.trace {
@@ -134,6 +136,15 @@ async fn send(
     Box::pin(stream::receive(app, client, args, request)).await
 }
 
+/// The agent of a receiver, if it is stopped and the caller may know that.
+async fn stopped_agent(client: &Client, receiver: &str) -> Option<String> {
+    let to = agent_or_entity(&client.target().tenant, receiver).ok()?;
+    let path = paths::fill(paths::AGENT, &[to.tenant.as_str(), to.agent.as_str()]);
+    let request = Request::get(path).timeout(STATE_WITHIN);
+    let agent: Agent = client.call(request).await.ok()?;
+    (agent.state == "stopped").then(|| to.without_entity().to_string())
+}
+
 /// Advises to wait longer if no answer arrived in time. The node names the command that shows the trace.
 fn advise_to_wait(error: CliError) -> CliError {
     if error.reason == Some(Reason::NoReply) {
@@ -141,6 +152,18 @@ fn advise_to_wait(error: CliError) -> CliError {
     } else {
         error
     }
+}
+
+/// Adds to an error what the user can do about it.
+async fn advised(client: &Client, receiver: &str, error: CliError) -> CliError {
+    if error.reason == Some(Reason::NoReply)
+        && let Some(agent) = stopped_agent(client, receiver).await
+    {
+        let why = format!("{agent} is stopped, and the message waits for it: do not send it again");
+        let start = format!("caxton agent start {}", shell_word(&agent));
+        return error.why(why).command(start);
+    }
+    suggest_agent(client, receiver, advise_to_wait(error)).await
 }
 
 /// A content as the API takes it.
@@ -335,10 +358,9 @@ fn verdict(args: &SendArgs, sent: &Sent) -> Result<Exit, CliError> {
                 micros(millis(args.timeout) * 1_000)
             );
             let mut error = CliError::new(&explain::NO_ANSWER, Exit::TimedOut, what)
-                .why("the message was accepted and may still be processed: a durable one waits while its agent is busy or stopped")
+                .why("the message was accepted and may still be processed")
                 .fix(WAIT_LONGER)
-                .command(format!("caxton message trace {}", sent.message))
-                .command(format!("caxton agent show {}", shell_word(&args.to)));
+                .command(format!("caxton message trace {}", sent.message));
             error.trace = Some(sent.trace.clone().into());
             Err(error)
         }

@@ -128,7 +128,7 @@ fn unencrypted_production_data_opens_after_the_command_of_the_refusal() -> Resul
         .expect(1)?
         .stderr;
     assert!(
-        refused.contains("data.key") && !refused.contains("urandom"),
+        refused.contains("data.key` does not exist: put your copy") && !refused.contains("urandom"),
         "{refused}"
     );
     assert!(!home.path().join("one/data.key").exists());
