@@ -195,30 +195,36 @@ fn key_of_a_deleted_agent_gets_its_outcome() -> Result<()> {
 fn successor_handles_a_key_of_its_deleted_predecessor() -> Result<()> {
     let home = Home::new(binary())?;
     let _nodes = three_nodes(&home)?;
+    ["", "--pinned"]
+        .into_iter()
+        .try_for_each(|placement| check_successors(&home, placement))
+}
+
+fn check_successors(home: &Home, placement: &str) -> Result<()> {
     let deploy = |value: u8| {
         format!(
-            "caxton agent deploy demo:script --name shop/desk
+            "caxton agent deploy demo:script --name shop/desk {placement}
              caxton message send --to shop/desk --content 'set n {value}' --wait"
         )
     };
     let order =
         "caxton message send -q --wait --to shop/desk --content 'add n' --idempotency-key order-1";
-    let replies = || succeed(&home, &format!("set -e; {order}; echo; {order}"));
+    let replies = || succeed(home, &format!("set -e; {order}; echo; {order}"));
     let replies = || Ok::<_, anyhow::Error>(replies()?.split_whitespace().collect::<String>());
-    succeed(&home, &format!("set -e; {}", deploy(1)))?;
+    succeed(home, &format!("set -e; {}", deploy(1)))?;
     assert_eq!(replies()?, "22");
 
     let delete = "caxton agent delete shop/desk --yes";
-    succeed(&home, &format!("set -e; {delete}; {}", deploy(2)))?;
+    succeed(home, &format!("set -e; {delete}; {}", deploy(2)))?;
     assert_eq!(replies()?, "33");
 
-    succeed(&home, "caxton tenant delete shop --yes")?;
-    succeed(&home, "caxton tenant create shop")?;
-    let unknown = run(&home, order)?;
+    succeed(home, "caxton tenant delete shop --yes")?;
+    succeed(home, "caxton tenant create shop")?;
+    let unknown = run(home, order)?;
     assert!(unknown.stderr.contains("CX0404"), "{unknown:?}");
-    succeed(&home, &format!("set -e; {}", deploy(3)))?;
+    succeed(home, &format!("set -e; {}", deploy(3)))?;
     assert_eq!(replies()?, "44");
-    Ok(())
+    succeed(home, "caxton tenant delete shop --yes").map(drop)
 }
 
 #[test]

@@ -305,11 +305,7 @@ pub(super) fn refuse_other(
 /// As [`KeyedMessage::check`].
 fn earlier(node: &Permitted, id: MessageId, keyed: &KeyedMessage) -> Answer<Earlier> {
     let Some(request) = node.store.keyed_request(id)? else {
-        let is_settled = matches!(
-            node.store.message_state(id)?,
-            MessageState::Done | MessageState::Dead
-        );
-        return Ok(if is_settled {
+        return Ok(if node.store.is_settled_for(&keyed.receiver, id)? {
             Earlier::Forgotten
         } else {
             Earlier::None

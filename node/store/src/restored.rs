@@ -14,11 +14,13 @@
 //! A deleted agent's ids stay valid, so that a client which repeats its key learns the outcome. The deletion leaves a mark of another
 //! kind, and only the creation of a successor voids them.
 
-use caxton_capabilities::{Address, Digest, Principal};
+use caxton_actors::ports::LedgerError;
+use caxton_capabilities::{Address, Digest, MessageId, Principal};
 use redb::StorageError;
 use uuid::Builder;
 
 use super::{
+    handle::StoredLedger,
     outboxes::head,
     read::{ReadError, Reader},
     tables::{IdKey, MessageRow, agent_of, decode, encode, is_outbox_key},
@@ -120,6 +122,19 @@ impl Group<'_> {
             }
         }
         Ok(false)
+    }
+}
+
+impl StoredLedger {
+    /// Whether a message with this id has ended, so that `receiver` would not get it again.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    pub fn is_settled_for(&self, receiver: &Principal, id: MessageId) -> Result<bool, LedgerError> {
+        self.read(|reader| match reader.message(id)? {
+            Some(MessageRow::Pending { .. }) | None => Ok(false),
+            Some(settled) => Ok(!reader.is_void(receiver, settled.sequence())?),
+        })
     }
 }
 
