@@ -1,5 +1,5 @@
-//! Lets the record of handled messages go back in time when an agent or entity is restored from a backup, and begin anew for
-//! an agent that gets the name of a deleted one.
+//! Invalidates the deduplication records of an agent or entity that is restored from a backup, and those of a deleted agent whose
+//! name is reused.
 //!
 //! The ids of handled messages belong to the ledger, and outlive their receiver. A restored run sends its messages again under the same
 //! ids, and a client repeats its idempotency key. The restored keys do not contain the effects of these messages, so they are not

@@ -1,5 +1,5 @@
-//! Erases the agents, messages, dead letters, stored replies, traces and logs of tenants that are being deleted. `contents` erases the traces and logs
-//! of single agents and entities.
+//! Erases the agents, messages, dead letters, stored replies, traces and logs of tenants that are being deleted. `contents` erases
+//! the traces and logs of single agents and entities.
 //!
 //! Each node erases them in the ledgers that it writes, and reports those in its row `erased/NODE`. The leader frees the name when
 //! every member has reported, and every partition is in some report. So a deletion outlasts restarts and elections.

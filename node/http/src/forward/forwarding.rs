@@ -276,7 +276,7 @@ impl Forwarding {
                 Ok(response) => return Ok(response),
                 Err(error) => error,
             };
-            // Only if nothing was done: other requests may have taken effect.
+            // Only if nothing was done, or the request only reads: others may have taken effect.
             let may_repeat = matches!(error, SendError::NotLeader | SendError::Unreachable(_))
                 || (head.method.is_safe() && matches!(error, SendError::Lost(_)));
             if !may_repeat || Instant::now() + RETRY >= deadline {

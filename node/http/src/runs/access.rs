@@ -19,7 +19,7 @@ pub(crate) async fn find(call: &Call, action: PolicyAction) -> Answer<FoundRun> 
     let id = call.name("run")?;
     find_by_id(call, id, action).await?.ok_or_else(|| {
         Failure::not_found(format!("unknown run `{id}`"))
-            .remedy("use the id of a durable message to an agent with a journal; an ended run is kept for a day if it has made a call, and otherwise for ten minutes")
+            .remedy("use the id of a durable message to an agent with a journal; an ended run is kept for at least a day if it has made a call, and otherwise for ten minutes")
             .command("caxton run list")
     })
 }
