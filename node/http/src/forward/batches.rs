@@ -176,7 +176,6 @@ impl Forwarding {
         headers.retain(|(name, _)| name != header::CONTENT_LENGTH.as_str());
         let mut body = RequestBody::Whole(bytes.into());
         let node = PeerName::from(node);
-        self.until_trusted(&outgoing).await;
         let sent = self.peers().send(&node, &outgoing, &mut body);
         sent.await
     }

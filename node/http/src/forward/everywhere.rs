@@ -266,13 +266,6 @@ impl Forwarding {
         (asked, missing)
     }
 
-    /// Only a new node waits, because a list must stay quick while a control node is down.
-    async fn until_trusted_for_list(&self, outgoing: &Outgoing) {
-        if self.locations().is_new() {
-            self.until_trusted(outgoing).await;
-        }
-    }
-
     /// The response of one member; none if it does not answer in time.
     async fn ask(
         &self,
@@ -280,8 +273,10 @@ impl Forwarding {
         member: &PeerName,
         outgoing: Option<Outgoing>,
     ) -> Option<Found> {
-        let outgoing = outgoing?;
-        self.until_trusted_for_list(&outgoing).await;
+        let outgoing = Outgoing {
+            is_for_all: true,
+            ..outgoing?
+        };
         let asking = async {
             let mut body = RequestBody::EMPTY;
             let sent = self.peers().send(member, &outgoing, &mut body);
@@ -297,7 +292,8 @@ impl Forwarding {
                 None
             }
         };
-        let both = timeout(ANSWER_TIMEOUT, join(asking, difference)).await;
+        let limit = ANSWER_TIMEOUT + self.locations().invitation_time();
+        let both = timeout(limit, join(asking, difference)).await;
         let (answer, ahead_us) = both.ok()?;
         let (status, body) = answer?;
         Some(Found {
@@ -318,15 +314,16 @@ impl Forwarding {
         next: Next,
     ) -> Response {
         let outgoing = self.outgoing_of(&request).ok();
+        let outgoing = outgoing.map(|outgoing| Outgoing {
+            is_for_all: true,
+            ..outgoing
+        });
         let peers = self.peers();
         let calls = asked.iter().map(|member| {
             let outgoing = outgoing.as_ref();
             async move {
                 match outgoing {
-                    Some(outgoing) => {
-                        self.until_trusted_for_list(outgoing).await;
-                        MemberStream::open(peers, member, outgoing).await
-                    }
+                    Some(outgoing) => MemberStream::open(peers, member, outgoing).await,
                     None => MemberStream::Refused,
                 }
             }

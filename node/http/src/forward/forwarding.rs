@@ -92,10 +92,10 @@ impl Forwarding {
         let cluster = app.cluster.as_deref()?;
         let mesh = Arc::clone(&cluster.mesh);
         let environment = Arc::clone(&app.environment);
-        let locations = Locations::new(app, cluster);
+        let locations = Arc::new(Locations::new(app, cluster));
         Some(Self {
-            locations: Arc::new(locations),
-            peers: Arc::new(Peers::new(mesh, environment)),
+            peers: Arc::new(Peers::new(mesh, environment, Arc::clone(&locations))),
+            locations,
             access: Arc::clone(&app.access),
         })
     }
@@ -154,16 +154,8 @@ impl Forwarding {
         let is_kept = |name: &HeaderName| matters(name) && *name != header::CONTENT_LENGTH;
         headers.extend(Headers::of(request.headers, is_kept).0);
         add_authorization(&mut outgoing, request.headers);
-        self.until_trusted(&outgoing).await;
         let mut body = RequestBody::Whole(body.into());
         Ok(self.peers.send(&request.to, &outgoing, &mut body).await?)
-    }
-
-    /// Lets a node that has just joined become a control node, if only such a one may forward this request.
-    pub(super) async fn until_trusted(&self, outgoing: &Outgoing) {
-        if outgoing.proof != Proof::Header {
-            self.locations.until_authority().await;
-        }
     }
 
     /// Runs a request on the node of the agent or entity that it names.
@@ -198,7 +190,6 @@ impl Forwarding {
             return Ok(next.run(request).await);
         };
         let outgoing = self.outgoing_of(&request)?;
-        self.until_trusted(&outgoing).await;
         let operation = request.extensions().get::<&Operation>();
         let is_leave = operation.is_some_and(|operation| operation.path == paths::NODE_LEAVE);
         let mut body = RequestBody::read(request.into_body()).await?;
@@ -252,7 +243,6 @@ impl Forwarding {
             is_for_leader: true,
             ..outgoing?
         };
-        self.until_trusted(&outgoing).await;
         let deadline = Instant::now() + ELECTION;
         let (head, body) = request.into_parts();
         let mut body = RequestBody::read(body).await?;
@@ -369,6 +359,7 @@ pub(super) fn head(
     let route = path.split('?').next().unwrap_or_default();
     Outgoing {
         is_for_leader: false,
+        is_for_all: false,
         is_stream: route.ends_with("/stream"),
         method: method.to_owned(),
         headers,

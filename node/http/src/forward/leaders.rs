@@ -125,7 +125,6 @@ impl Forwarding {
                 return Ok(next.clone().run(request).await);
             };
             let outgoing = outgoing.as_ref().map_err(Clone::clone)?;
-            self.until_trusted(outgoing).await;
             match self.peers().send(&leader, outgoing, &mut body).await {
                 Err(SendError::NotLeader | SendError::Unreachable(_)) => {
                     let mut response =

@@ -16,7 +16,7 @@ use caxton_partitions::Partitions;
 use futures_util::future::join_all;
 use tokio::{
     sync::watch,
-    time::{Instant, sleep, timeout, timeout_at},
+    time::{Instant, sleep, timeout_at},
 };
 
 use crate::app::App;
@@ -24,9 +24,7 @@ use crate::app::App;
 /// How long a former leader may take to answer a request that it received before another node was elected.
 const REPLACED_GRACE: Duration = Duration::from_secs(1);
 /// How long a request waits until its node is a control node. One that has just joined needs about a second.
-const INVITATION: Duration = Duration::from_secs(5);
-/// Pause between two questions to the leader meanwhile.
-const ASK_EVERY: Duration = Duration::from_millis(100);
+pub(super) const INVITATION: Duration = Duration::from_secs(5);
 
 /// The node that leads.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -207,14 +205,21 @@ impl Locations {
         sleep(REPLACED_GRACE).await;
     }
 
-    /// Waits until other members trust what this node reports about clients, or the control group is complete without it.
-    pub(super) async fn until_authority(&self) {
-        let invited = async {
-            while !self.is_authority(self.own.as_str()) && !self.control.is_complete().await {
-                sleep(ASK_EVERY).await;
-            }
-        };
-        let _late = timeout(INVITATION, invited).await;
+    /// Whether other members will soon trust what this node reports about clients: it is a control node by its own rows or,
+    /// with `may_be_invited`, the control group lacks a node.
+    pub(super) async fn expects_authority(&self, may_be_invited: bool) -> bool {
+        let is_listed = || self.is_authority(self.own.as_str());
+        // The rows are read again, because the group can have become complete with this node meanwhile.
+        is_listed() || (may_be_invited && (!self.control.is_complete().await || is_listed()))
+    }
+
+    /// How much longer than usual other members may take to answer, because this node is not a control node yet.
+    pub(super) fn invitation_time(&self) -> Duration {
+        if self.is_new() {
+            INVITATION
+        } else {
+            Duration::ZERO
+        }
     }
 
     /// Whether this node may have joined so recently that it is not a control node yet.

@@ -17,11 +17,12 @@ use caxton_environment::Environment;
 use caxton_mesh::{CallError, Mesh, PeerName, call::CallStream, membership::State};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
-    time::timeout,
+    time::{Instant, sleep, timeout},
 };
 
 use super::{
     body::{self, Incomplete, RequestBody},
+    locations::{INVITATION, Locations},
     wire::{FORWARD, Headers, Proof, Reply, RequestHead},
 };
 use crate::problem::{Failure, RETRY_AFTER_S};
@@ -34,6 +35,8 @@ const STREAMS_MAX: usize = 32;
 const RESERVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest call. Requests end earlier by their own timeout, and a call ends with its connection.
 const CALL_TIMEOUT: Duration = Duration::from_mins(90);
+/// Pause before a member is asked again that does not trust this node yet.
+const TRUST_PAUSE: Duration = Duration::from_millis(100);
 
 /// Marks a response of another node, which is complete: errors have their body already.
 #[derive(Clone, Copy, Debug)]
@@ -44,6 +47,8 @@ pub(crate) struct AnsweredElsewhere;
 pub(super) struct Outgoing {
     /// Whether only the node that leads may serve it.
     pub(super) is_for_leader: bool,
+    /// Whether all members are asked, as for a list.
+    pub(super) is_for_all: bool,
     /// Whether the response is a stream of events.
     pub(super) is_stream: bool,
     pub(super) method: String,
@@ -156,14 +161,20 @@ struct Capacity {
 pub(super) struct Peers {
     mesh: Arc<Mesh>,
     environment: Arc<Environment>,
+    locations: Arc<Locations>,
     capacities: Mutex<HashMap<PeerName, Capacity>>,
 }
 
 impl Peers {
-    pub(super) fn new(mesh: Arc<Mesh>, environment: Arc<Environment>) -> Self {
+    pub(super) fn new(
+        mesh: Arc<Mesh>,
+        environment: Arc<Environment>,
+        locations: Arc<Locations>,
+    ) -> Self {
         Self {
             mesh,
             environment,
+            locations,
             capacities: Mutex::default(),
         }
     }
@@ -224,9 +235,33 @@ impl Peers {
 
     /// Sends a request, and returns the response. Its body may still be on its way.
     ///
+    /// Some credentials are accepted only from control nodes. While this node is becoming one, the request is repeated until
+    /// the member agrees. Its answer decides, because this node's own rows can be ahead of the member's, or from before a removal.
+    ///
     /// # Cancel safety
     /// A dropped call ends the request, as a client does that disconnects.
     pub(super) async fn send(
+        &self,
+        member: &PeerName,
+        request: &Outgoing,
+        body: &mut RequestBody,
+    ) -> Result<Response, SendError> {
+        let deadline = Instant::now() + INVITATION;
+        loop {
+            let sent = self.send_once(member, request, body).await;
+            // A list must stay quick while a control node is down, so only a new node lets it wait.
+            let may_wait = !request.is_for_all || self.locations.is_new();
+            let is_early = matches!(sent, Err(SendError::NotTrusted(_)))
+                && Instant::now() < deadline
+                && self.locations.expects_authority(may_wait).await;
+            if !is_early {
+                return sent;
+            }
+            sleep(TRUST_PAUSE).await;
+        }
+    }
+
+    async fn send_once(
         &self,
         member: &PeerName,
         request: &Outgoing,

@@ -184,9 +184,9 @@ impl Forwarding {
         outgoing: &Outgoing,
         body: &Bytes,
     ) -> (&'a PeerName, Result<Response, SendError>) {
-        self.until_trusted(outgoing).await;
+        let limit = ANSWER_TIMEOUT + self.locations().invitation_time();
         let mut body = RequestBody::Whole(body.clone());
-        let sent = timeout(ANSWER_TIMEOUT, self.peers().send(node, outgoing, &mut body)).await;
+        let sent = timeout(limit, self.peers().send(node, outgoing, &mut body)).await;
         (
             node,
             sent.unwrap_or_else(|_late| Err(SendError::Lost(PeerName::clone(node)))),
