@@ -724,17 +724,47 @@ trace:
 
 # The audit log, which is always kept on this node's disk.
 audit:
-  # When the event of a permitted message, or of the use of a secret or database, is written: `before` it takes effect,
+  # When the event of a permitted message, or of an external call, is written: `before` it takes effect,
   # or in the `background` within 100 ms. `summary` writes a count and a hash for each sender, receiver and second
   # instead. With the last two a crash can lose events, and the log then names the time for which they may be missing.
   #messages: before
 
-  # Days after which the text of an event is erased, 1 to 3650. `auto`: 90 for events of agents, 365 for others.
+  # Days after which the text of an event is erased, 1 to 3650. `auto`: 90 for events of resources, agents and sessions,
+  # 365 for others. Events of certificates, policies, configuration and administration keep their year if this is less.
   #retention_days: auto
 
   # The log's share of the disk, 64KiB to 1024TiB. `auto`: half of the disk. The check `audit-log` warns a month before
   # it is used, or at three quarters; then the node refuses messages. No event is erased before its time.
   #bytes_max: auto
+
+  # The days of one category, which is the first word of an event's type. They go before `retention_days`.
+  retention:
+    # Days for sign-ins and failed authentications, 1 to 3650.
+    #authentication: auto
+
+    # Days for decisions on requests, messages and external calls, 1 to 3650.
+    #authorization: auto
+
+    # Days for changes of keys, entities, timers and dead letters, 1 to 3650.
+    #resource: auto
+
+    # Days for deployments, starts, stops and runs, 1 to 3650.
+    #agent: auto
+
+    # Days for sessions of remote agents and services, 1 to 3650.
+    #session: auto
+
+    # Days for certificates and enrolment tokens, 1 to 3650.
+    #certificate: auto
+
+    # Days for changes of policies, 1 to 3650.
+    #policy: auto
+
+    # Days for the settings of nodes, 1 to 3650.
+    #configuration: auto
+
+    # Days for operators, keys, tenants, secrets, models, backups and members, 1 to 3650.
+    #administration: auto
 
   # Export of the audit log, from its first entry and without gaps; an entry may be sent twice.
   # docs/operating/audit.md says what the receiver must do.

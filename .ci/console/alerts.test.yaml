@@ -43,7 +43,11 @@ tests:
       - {series: 'caxton_last_alert_timestamp_seconds{job="bad",instance="b",rule="repeated-denials"}', values: 0x85 5100x5}
       - {series: 'caxton_alert_webhook_failures_total{job="bad",instance="b"}', values: 0+1x90}
       - {series: 'caxton_audit_gap_seconds{job="bad",instance="b"}', values: 3x90}
+      - {series: 'caxton_job_failing{job="good",instance="a",name="audit-export-file"}', values: 0x88 1x2}
+      - {series: 'caxton_job_failing{job="bad",instance="b",name="audit-export-file"}', values: 1x90}
+      - {series: 'caxton_job_failing{job="bad",instance="b",name="audit-verification"}', values: 0x89 1}
+      - {series: 'caxton_job_failing{job="bad",instance="b",name="mirror"}', values: 1x90}
     promql_expr_test:
       - expr: count by (job) (ALERTS{alertstate="firing"})
         eval_time: 90m
-        exp_samples: [{labels: '{job="bad"}', value: 21}, {labels: '{job="caxton-new"}', value: 1}]
+        exp_samples: [{labels: '{job="bad"}', value: 24}, {labels: '{job="caxton-new"}', value: 1}]

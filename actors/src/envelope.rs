@@ -364,6 +364,8 @@ pub enum Step {
     NodeRole(Arc<str>),
     /// An external call of the message's reaction has ended.
     External(Box<ExternalHop>),
+    /// A reply to an operator for which no request waits. That is no failure: the sender has not asked for it.
+    Unread,
 }
 
 /// A call of a server, a model or a tool, or the reading of a secret.
@@ -396,6 +398,7 @@ impl Step {
             Self::Started { .. } | Self::External(_) => "started",
             Self::Handled { .. } => "handled",
             Self::Answered => "answered",
+            Self::Unread => "unread",
             Self::Refused { .. } | Self::Unsent { .. } => "refused",
             Self::Failed { .. } => "failed",
             Self::DeadLettered { .. } => "dead-lettered",

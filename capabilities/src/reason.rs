@@ -79,6 +79,12 @@ reasons! {
     Unlocked = "unlocked", "a password was unlocked";
     Classified = "classified", "the message has a higher class than its receiver";
     Declassifies = "declassifies", "the agent may declassify, so its deployment also needs `tenant-admin`";
+    SourceRevoked = "source-revoked", "the operator, key or certificate that created this credential was revoked or deleted";
+    SourceExpired = "source-expired", "the credential that created this one has expired";
+    SourceAddress = "source-address", "the credential that created this one is not accepted from this address";
+    WiderThanSource = "wider-than-source", "a credential cannot create one that is wider in rights, time or addresses";
+    SetAbove = "set-above", "the restriction was set at a higher level than that of the caller";
+    DeployerDeleted = "deployer-deleted", "the key that signed the version was deleted";
 }
 
 impl Reason {
@@ -95,6 +101,7 @@ impl Reason {
                 | Self::VersionRevoked
                 | Self::TokenRevoked
                 | Self::EnrollmentTokenRevoked
+                | Self::SourceRevoked
         )
     }
 

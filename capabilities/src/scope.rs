@@ -229,6 +229,23 @@ impl Scopes {
         self.is_everything() || self.0.iter().any(|scope| scope.covers(action, resource))
     }
 
+    /// Whether these scopes cover all that `other` covers.
+    #[must_use]
+    pub fn include(&self, other: &Self) -> bool {
+        let has = |wanted: &Scope, action: &PolicyAction| {
+            (self.0.iter())
+                .any(|own| own.actions.contains(*action) && own.pattern.includes(&wanted.pattern))
+        };
+        let has_all = |wanted: &Scope| {
+            wanted
+                .actions
+                .actions
+                .iter()
+                .all(|action| has(wanted, action))
+        };
+        self.is_everything() || (!other.is_everything() && other.0.iter().all(has_all))
+    }
+
     /// Whether the list is empty, so that the key is not restricted.
     #[must_use]
     pub const fn is_everything(&self) -> bool {

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 pub use credentials::{ClientCertificate, Secret, read_api_key, read_secret_text, read_text};
 pub use files::Contexts;
-pub use target::{Target, Wanted, addresses};
+pub use target::{DeployerKey, Target, Wanted, addresses};
 
 use crate::node::text;
 

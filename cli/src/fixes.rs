@@ -131,6 +131,7 @@ impl Invocation {
                 .map_or((word.as_str(), None), |(flag, value)| (flag, Some(value)));
             if NODE_FLAGS.contains(&flag)
                 && let Some(value) = joined.or_else(|| words.next().map(String::as_str))
+                && crate::args::scope::obeys(&Vec::from_iter(command.split(' ').skip(1)), flag)
             {
                 command.push_str(&format!(" {flag} {}", shell_word(value)));
             }

@@ -29,7 +29,7 @@ pub(crate) async fn send<T>(
         .await
 }
 
-fn signer(client: &Client) -> Result<Signer<'_>, CliError> {
+fn signer(client: &Client) -> Result<Signer, CliError> {
     Signer::of(client)?.ok_or_else(|| {
         let what = "no signing key: this connection uses no context";
         CliError::new(&explain::INPUT, Exit::Usage, what).command("caxton context add --help")

@@ -34,6 +34,8 @@ pub enum NetworkFault {
     DropFrom(usize),
     /// All arriving packets are dropped.
     DropAll,
+    /// Arriving packets of more than this many bytes are dropped, as in a tunnel that reports nothing.
+    DropLarger(u16),
 }
 
 /// Machines on one switch.
@@ -140,6 +142,9 @@ impl Network {
                     writeln!(ingress, "ip saddr {} drop", self.address(*other))?;
                 }
                 NetworkFault::DropAll => writeln!(ingress, "iifname \"eth0\" drop")?,
+                NetworkFault::DropLarger(bytes) => {
+                    writeln!(ingress, "meta l4proto udp meta length > {bytes} drop")?
+                }
                 NetworkFault::Delay(how) => latency = Some(*how),
             }
         }

@@ -50,6 +50,8 @@ pub enum Step {
     ExpectState(usize, &'static str),
     /// Polls a machine this many times: every partition must have a leader.
     ExpectLeaders(usize, usize),
+    /// Waits until `caxton doctor` on a machine warns in the check with this name.
+    ExpectWarning(usize, &'static str),
     /// Lets a machine's node run before the processes of other tests.
     RaisePriority(usize),
     /// Runs an operator's command on a machine, which must succeed.
@@ -381,6 +383,16 @@ impl Cluster {
                 ensure!(leaderless == 0, "{} reports {status}", name(*machine));
                 Ok(())
             }),
+            Step::ExpectWarning(machine, check) => {
+                let (warning, mut report) = (format!("[warn] {check} "), String::new());
+                for () in polls() {
+                    report = self.machine(*machine)?.home.run(["doctor"])?.text();
+                    if report.contains(&warning) {
+                        return Ok(());
+                    }
+                }
+                anyhow::bail!("{} reports {report}", name(*machine));
+            }
             Step::RaisePriority(machine) => self.raise_priority(*machine),
             Step::Run(machine, words) => self.run(*machine, words).map(|_outcome| ()),
         }

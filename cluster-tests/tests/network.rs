@@ -13,8 +13,8 @@ use caxton_cluster_tests::{
     scenario::{
         SLOW, Scenario,
         Step::{
-            ExpectLeaders, ExpectMembers, ExpectNoneDown, ExpectState, Faults, Kill, Pause,
-            RaisePriority, Resume, Run, ShiftClock, Start,
+            ExpectLeaders, ExpectMembers, ExpectNoneDown, ExpectState, ExpectWarning, Faults, Kill,
+            Pause, RaisePriority, Resume, Run, ShiftClock, Start,
         },
     },
 };
@@ -110,6 +110,22 @@ fn lossy_slow_and_one_way_links_mark_no_member_down() -> Result<()> {
         3,
         steps,
     )
+}
+
+#[test]
+fn doctor_reports_a_small_mtu_and_a_closed_port() -> Result<()> {
+    let steps = vec![
+        ExpectMembers(1, ALIVE.into()),
+        ExpectMembers(2, ALIVE.into()),
+        Faults(1, vec![NetworkFault::DropFrom(0)]),
+        ExpectWarning(0, "ports"),
+        // QUIC's smallest packet, with the headers of UDP and IPv4.
+        Faults(1, vec![NetworkFault::DropLarger(1_228)]),
+        Kill(1),
+        Start(1),
+        ExpectWarning(0, "mtu"),
+    ];
+    play("a tunnel, and a firewall between two of three", 3, steps)
 }
 
 #[test]

@@ -2,15 +2,18 @@
 
 use std::fs;
 
-use anyhow::{Context as _, Result, bail};
-use caxton_cluster_tests::{Home, polls};
+use anyhow::{Context as _, Result};
+use caxton_cluster_tests::Home;
 use caxton_testing::needs;
 use serde_json::json;
 
 use crate::{
     aws::Aws,
     binary,
-    node::shell::{run, succeed, three_nodes},
+    node::{
+        checks::until_finding,
+        shell::{run, succeed, three_nodes, until},
+    },
 };
 
 const OTHER_CLUSTER: &str = "caxton-0123456789abcdef-20200101T000000Z.backup";
@@ -27,19 +30,6 @@ fn configure(home: &mut Home, settings: &str) -> Result<()> {
     )?;
     home.set("CAXTON_CONFIG", file.display().to_string());
     Ok(())
-}
-
-/// Repeats a line until it succeeds.
-fn until(home: &Home, line: &str) -> Result<String> {
-    let mut last = String::new();
-    for () in polls() {
-        let ran = run(home, line)?;
-        if ran.code == 0 {
-            return Ok(ran.text());
-        }
-        last = ran.text() + &ran.stderr;
-    }
-    bail!("`{line}` does not succeed: {last}\n{}", home.log()?)
 }
 
 /// Waits until the check `backups` has this text.
@@ -93,7 +83,7 @@ fn next_leader_continues_the_backups_in_a_folder_and_keeps_the_newest() -> Resul
     succeed(
         &home,
         // The list lacks the former leader.
-        "{ caxton audit list --type resource.deleted -o json; test $? = 6; } | grep backup:caxton-",
+        "{ caxton audit list --type administration.resource_deleted -o json; test $? = 6; } | grep backup:caxton-",
     )?;
 
     let refused = run(&home, &restore("backups"))?;
@@ -208,4 +198,31 @@ fn node_refuses_backups_that_cannot_work() -> Result<()> {
         assert!(error.contains(refusal), "{error}");
     }
     Ok(())
+}
+
+#[test]
+fn backup_that_is_deleted_or_cut_short_is_noticed_and_replaced() -> Result<()> {
+    let mut home = Home::new(binary())?;
+    configure(&mut home, "to: backups, every: 1d")?;
+    succeed(&home, "mkdir backups")?;
+    let _node = home.start_node(&[])?;
+    until_check(&home, "and found there")?;
+    succeed(&home, "truncate -s 100 backups/*")?;
+    until(&home, "find backups -name 'caxton-*' -size +100c | grep .")?;
+    succeed(&home, "mv backups elsewhere")?;
+    until_finding(&home, "backups", "warn", "cannot list")?;
+    succeed(
+        &home,
+        r#"caxton api get /metrics | grep -x 'caxton_job_failing{name="backups"} 1'"#,
+    )?;
+    Ok(())
+}
+
+#[test]
+fn check_warns_while_the_leader_has_no_settings_for_backups() -> Result<()> {
+    let mut home = Home::new(binary())?;
+    let first = home.start_node(&[])?;
+    configure(&mut home, "to: backups")?;
+    let _second = home.start_node(&["--join", &first.mesh_address()?])?;
+    until_finding(&home, "backups", "warn", "there is no complete backup yet")
 }

@@ -21,7 +21,7 @@ spec:
   podSelector: {}
   policyTypes: [Ingress, Egress]
 ---
-# Models, tools, HTTP requests of agents, collectors, audit receivers and identity providers need further egress rules.
+# Servers on other ports than 443, such as databases, collectors and audit receivers, need further egress rules.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -55,3 +55,10 @@ spec:
       ports:
         - {port: 53, protocol: UDP}
         - {port: 53, protocol: TCP}
+    # HTTPS, for models, tools, identity providers, S3 and key services. Link-local addresses have the machine's credentials.
+    - to:
+        - ipBlock:
+            cidr: 0.0.0.0/0
+            except: [169.254.0.0/16]
+      ports:
+        - {port: 443, protocol: TCP}

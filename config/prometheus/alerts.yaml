@@ -79,6 +79,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} drops {{ $labels.signal }} instead of exporting them"
           command: journalctl -u caxton --grep OTLP
+      - alert: CaxtonJobFails
+        expr: caxton_job_failing{name!~"audit-.*"} == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The job {{ $labels.name }} fails on {{ $labels.instance }}"
+          command: caxton doctor
   - name: caxton-agents
     rules:
       - alert: CaxtonAgentsDown
@@ -143,6 +150,19 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot deliver its security alerts"
           command: journalctl -u caxton --grep alerts.webhook_url
+      - alert: CaxtonAuditLogDamaged
+        expr: caxton_job_failing{name="audit-verification"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "The audit log of {{ $labels.instance }} is not what that node has signed"
+          command: caxton audit head
+      - alert: CaxtonAuditExportFails
+        expr: caxton_job_failing{name=~"audit-export-.*"} == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot export its audit log"
+          command: caxton doctor
       - alert: CaxtonAuditGap
         expr: caxton_audit_gap_seconds > 0
         labels: {severity: warning}

@@ -255,6 +255,11 @@ pub(crate) async fn maintain(app: Arc<App>, vault: Arc<Vault>) {
     let rotate_after = app.config.encryption.rotate_after;
     let key = vault.status().key;
     record(&app, "unlock", &format!("data key {key}"));
+    let job = app.environment.job("rotation-data-key");
+    let backlog = || {
+        let status = vault.status();
+        status.plain_files.max(status.is_rotating.into()) as u64
+    };
     let mut trouble = None;
     loop {
         let (working, stop, now) = (Arc::clone(&vault), app.stop.clone(), app.environment.now());
@@ -271,6 +276,7 @@ pub(crate) async fn maintain(app: Arc<App>, vault: Arc<Vault>) {
         let pause = match done.await {
             Ok(Ok(done)) => {
                 report(&app, &vault, done);
+                job.succeed(backlog());
                 trouble = None;
                 (rotate_after / 4).min(LOOK_EVERY)
             }
@@ -283,6 +289,7 @@ pub(crate) async fn maintain(app: Arc<App>, vault: Arc<Vault>) {
                         "cannot encrypt a file of the data folder; the node tries again"
                     );
                 }
+                job.fail("a file cannot be written", backlog());
                 trouble = now;
                 RETRY_AFTER.min(rotate_after)
             }

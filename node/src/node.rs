@@ -98,7 +98,10 @@ impl Node {
     ) -> Result<(Self, Ready), StartNodeError> {
         let begun = Environment::instant();
         let environment = Arc::new(Environment::new());
-        let mut notes = Vec::new();
+        let mut notes = config.warnings.clone();
+        for warning in &notes {
+            tracing::warn!(warning, "a setting needs attention");
+        }
         let providers =
             caxton_keys::Providers::open(&config).map_err(encryption::EncryptionError::from)?;
         // The name of a member is in its files. That of a development node chooses its folder instead.
@@ -173,7 +176,7 @@ impl Node {
         .await?;
         let owner = caxton_audit_service::Owner {
             id: &identity.spiffe_id,
-            retention_days: config.audit_retention_days,
+            retention: caxton_audit_service::retention(&config),
         };
         let audit = Audit::start(&folder, &owner, &environment).await?;
         audit

@@ -77,6 +77,9 @@ export default async function (test, { cluster, browser }) {
     await shows(page, "#live", "Live");
     await cluster.node.kill();
     await shows(page, "#live", "Out of date");
+    await shows(page, "#outdated", /The present state is unknown.*\d+ s ago/);
+    const look = (badge) => [getComputedStyle(badge).color === getComputedStyle(document.querySelector("footer")).color, getComputedStyle(badge, "::before").content];
+    assert.deepEqual(await page.locator("#nodes .badge.good").first().evaluate(look), [true, '"was "']);
     await audit(page, ["light", "dark"]);
   });
 }

@@ -13,7 +13,6 @@ use super::{
     order::{Accepted, Refusal},
     port::AgentPort,
     reservation::{Destination, SentBy},
-    waiting::not_awaited,
 };
 use crate::{
     agent::{AgentMessage, Job},
@@ -396,7 +395,7 @@ impl Gateway {
                 if is_answered {
                     self.record_at(now, &envelope, Step::Answered);
                 } else if !is_sent {
-                    self.record(&envelope, not_awaited(&name));
+                    self.record(&envelope, Step::Unread);
                 }
                 Ok(())
             }

@@ -206,6 +206,12 @@ pub(super) struct Tokens {
 }
 
 impl AgentPort {
+    /// The bytes of messages that its tenant has in flight on this node.
+    #[must_use]
+    pub fn tenant_in_flight(&self) -> usize {
+        self.budget.in_flight()
+    }
+
     pub(crate) fn new(
         record: &AgentRecord,
         status: Arc<PortStatus>,

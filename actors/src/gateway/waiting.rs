@@ -14,7 +14,7 @@ use super::{
     listeners::{Channel, Listeners},
     order::Refusal,
 };
-use crate::envelope::{Envelope, Performative, Step};
+use crate::envelope::{Envelope, Performative};
 
 /// The answer, or the reason why another node refused the request.
 type WaitResult = Result<Arc<Envelope>, Box<Refusal>>;
@@ -165,14 +165,6 @@ impl Waiting {
                 table.remove(&asked.conversation);
             }
         }
-    }
-}
-
-/// The step of an answer for which no request of `operator` waits.
-pub(super) fn not_awaited(operator: &Name) -> Step {
-    Step::Refused {
-        kind: "nobody-waits",
-        reason: format!("no request of operator:{operator} waits for this answer"),
     }
 }
 

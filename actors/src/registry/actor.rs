@@ -327,13 +327,7 @@ impl RegistryState {
             return Ok(());
         }
         let of = |record: &AgentRecord| {
-            let running = record
-                .current_version()
-                .into_iter()
-                .chain(record.canary_version());
-            running
-                .map(|version| runner.programs.memory_limit(version))
-                .sum()
+            record.counted_memory(|version| runner.programs.memory_limit(version))
         };
         let is_other = |address: &&Address| {
             address.tenant == *tenant && address.shard.is_none() && **address != wanted.address

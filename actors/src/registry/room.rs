@@ -2,7 +2,7 @@
 
 use caxton_capabilities::{Quota, TenantId};
 
-use crate::ports::remote::TenantUsage;
+use crate::ports::{AgentRecord, Version, remote::TenantUsage};
 
 /// A quota of the tenant is reached.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -20,6 +20,17 @@ pub struct OverQuota {
     pub what: &'static str,
     /// The flag that raises the limit.
     pub flag: &'static str,
+}
+
+impl AgentRecord {
+    /// The memory that its tenant's quota counts: the `limit` of each version that runs, whatever it uses.
+    pub fn counted_memory(&self, limit: impl Fn(&Version) -> u64) -> u64 {
+        let running = self
+            .current_version()
+            .into_iter()
+            .chain(self.canary_version());
+        running.map(limit).sum()
+    }
 }
 
 /// Checks that the usage is within the quota.

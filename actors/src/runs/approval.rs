@@ -63,8 +63,40 @@ pub struct Decision {
     pub at_ms: u64,
     /// `false` for a refusal.
     pub is_approved: bool,
-    /// One line. The program receives that of a refusal.
-    pub reason: String,
+    /// What the operator has written.
+    #[serde(rename = "reason")]
+    pub words: Words,
+}
+
+/// A note for operators, and a message for the program. Each is one line, and may be empty.
+///
+/// They are stored as one text, in which a message follows a line feed. The single line of version 0.2 is a note.
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Words(String);
+
+impl Words {
+    /// Neither may contain a line feed.
+    #[must_use]
+    pub fn new(note: &str, message: &str) -> Self {
+        Self(
+            format!("{note}\n{message}")
+                .trim_end_matches('\n')
+                .to_owned(),
+        )
+    }
+
+    /// SECURITY: only for the audit log and for those who may approve.
+    #[must_use]
+    pub fn note(&self) -> &str {
+        self.0.split('\n').next().unwrap_or_default()
+    }
+
+    /// The program receives it with a refusal, and may pass it on to its sender.
+    #[must_use]
+    pub fn message(&self) -> &str {
+        self.0.split_once('\n').map_or("", |(_, message)| message)
+    }
 }
 
 /// A call that a policy has held, with its decisions.

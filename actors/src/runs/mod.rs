@@ -21,7 +21,7 @@ mod search;
 pub(crate) mod signals;
 pub(crate) mod suspension;
 
-pub use approval::{Approval, ApprovalState, Decision, HeldCall};
+pub use approval::{Approval, ApprovalState, Decision, HeldCall, Words};
 pub(crate) use audit_outbox::UnauditedEvent;
 pub use expiry::{expiring_bytes, remove_expiring};
 pub use observer::RunObserver;

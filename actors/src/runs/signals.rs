@@ -30,7 +30,7 @@ pub struct Cancellation {
     pub by: Principal,
     /// Milliseconds since the Unix epoch.
     pub at_ms: u64,
-    /// One line, which the program and the sender receive.
+    /// One line, which the program and the sender receive. An operator's note is only in the audit log.
     pub reason: String,
     /// Whether the run ends without compensating.
     pub is_forced: bool,
@@ -47,7 +47,11 @@ impl Cancellation {
 
     pub(crate) fn text(&self) -> String {
         let colon = if self.reason.is_empty() { "" } else { ": " };
-        format!("the run was cancelled by {}{colon}{}", self.by, self.reason)
+        let by: &dyn std::fmt::Display = match &self.by {
+            Principal::Operator(_) => &"an operator",
+            other => other,
+        };
+        format!("the run was cancelled by {by}{colon}{}", self.reason)
     }
 }
 

@@ -178,3 +178,26 @@ fn at_most_thirty_two_scopes_are_accepted() {
     let pattern = ScopeError::Pattern(ParseRightError::Pattern);
     assert_eq!(Scopes::parse(bad), Err(pattern));
 }
+
+#[test]
+fn scopes_include_only_narrower_ones() {
+    let scopes = |texts: &[&str]| Scopes::parse(texts.iter().copied()).unwrap();
+    let own = scopes(&["observe acme/*", "start acme/billing", "read cluster"]);
+    for narrower in [
+        &["read acme/*", "logs acme/billing"][..],
+        &["start acme/billing/ada"],
+        &["observe acme/*"],
+    ] {
+        assert!(own.include(&scopes(narrower)), "{narrower:?}");
+    }
+    for wider in [
+        &[][..],
+        &["read *"],
+        &["* acme/*"],
+        &["start acme/*"],
+        &["read acme/*", "observe cluster"],
+    ] {
+        assert!(!own.include(&scopes(wider)), "{wider:?}");
+    }
+    assert!(scopes(&[]).include(&own));
+}

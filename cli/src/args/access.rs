@@ -55,12 +55,15 @@ pub struct MakeCertificate {
     /// Folder for the new files operator.key.pem (0600) and operator.crt.pem
     #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
     pub out: PathBuf,
-    /// Lifetime, 1h to 100d
-    #[arg(long, value_name = "TIME", default_value = "30d", value_parser = parse_duration)]
-    pub ttl: Duration,
+    /// Lifetime, 1h to 100d; if absent, 30d or until your credential expires
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    pub ttl: Option<Duration>,
     /// Use P-384, for clients that do not support ML-DSA; not post-quantum
     #[arg(long)]
     pub classical: bool,
+    /// Make it independent of your credential, with which it otherwise ends and expires; for administrators
+    #[arg(long)]
+    pub lasting: bool,
 }
 
 /// `caxton operator set`.
@@ -89,6 +92,12 @@ pub struct SetOperator {
 pub enum ApiKeyCommand {
     /// Create an API key and print it once
     Create(CreateApiKey),
+    /// Exchange your credential for a service token, which is valid for 15 minutes on this node
+    Token {
+        /// Restrict the token to this scope; repeatable. If absent, it has the scopes of your credential
+        #[arg(long = "scope", value_name = "ACTION PATTERN")]
+        scopes: Vec<String>,
+    },
 }
 
 /// `caxton apikey create`.
@@ -106,15 +115,18 @@ pub struct CreateApiKey {
     /// Restrict the key to this scope; repeatable. If absent, the key has all rights of the operator
     #[arg(long = "scope", value_name = "ACTION PATTERN")]
     pub scopes: Vec<String>,
-    /// Accept the key only from this network; repeatable
+    /// Accept the key only from this network; repeatable. If absent, from those of your credential
     #[arg(long = "from", value_name = "CIDR")]
     pub networks: Vec<String>,
-    /// Lifetime, 1m to 3650d
-    #[arg(long, value_name = "TIME", default_value = "90d", value_parser = parse_duration)]
-    pub ttl: Duration,
+    /// Lifetime, 1m to 3650d; if absent, 90d or until your credential expires
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    pub ttl: Option<Duration>,
     /// Write the key to this new file (0600) instead of printing it
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub out: Option<PathBuf>,
+    /// Make it independent of your credential, with which it otherwise ends and expires; for administrators
+    #[arg(long)]
+    pub lasting: bool,
 }
 
 /// The role of a group in a tenant.

@@ -2,8 +2,10 @@
 
 use std::{fmt, ops::RangeInclusive, path::PathBuf, time::Duration};
 
+use crate::{error::CliError, exit::Exit, explain};
 use caxton_capabilities::EntityTerms;
 use clap::Args;
+use std::collections::BTreeMap;
 
 use crate::values::{millis, parse_duration, parse_pair};
 
@@ -233,6 +235,29 @@ fn parse_percent(text: &str) -> Result<u64, &'static str> {
     number
         .filter(|number| (1..=99).contains(number))
         .ok_or("expected a whole number from 1% to 99%")
+}
+
+impl PlacementFlags {
+    /// The labels that a node must have.
+    ///
+    /// # Errors
+    /// A key has two values, which no node can have.
+    pub fn labels(&self) -> Result<BTreeMap<String, String>, CliError> {
+        let mut all = BTreeMap::new();
+        for (key, value) in &self.labels {
+            if let Some(other) = all
+                .insert(key.clone(), value.clone())
+                .filter(|other| other != value)
+            {
+                let what = format!(
+                    "--label gives `{key}` the values `{other}` and `{value}`, and a node has only one"
+                );
+                return Err(CliError::new(&explain::USAGE, Exit::Usage, what)
+                    .fix("give those nodes a common label, or name them with --node"));
+            }
+        }
+        Ok(all)
+    }
 }
 
 fn parse_label(text: &str) -> Result<(String, String), &'static str> {

@@ -165,7 +165,7 @@ pub struct TraceFilter {
     #[arg(long, value_name = "ID")]
     pub conversation: Option<String>,
     /// Only traces with a message in this state
-    #[arg(long, value_parser = ["handled", "answered", "refused", "failed", "dead-lettered"])]
+    #[arg(long, value_parser = ["handled", "answered", "unread", "refused", "failed", "dead-lettered"])]
     pub state: Option<String>,
     /// Only traces with a message that this rule has permitted
     #[arg(long, value_name = "TEXT")]

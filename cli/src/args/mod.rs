@@ -23,6 +23,7 @@ mod policy;
 mod reference;
 mod remote;
 mod run;
+pub mod scope;
 mod security;
 mod token;
 mod tools;
@@ -124,7 +125,7 @@ pub struct Global {
     #[arg(long, global = true, value_name = "DIR", help_heading = "Node", value_hint = clap::ValueHint::DirPath,
         conflicts_with_all = ["context", "server", "ca_file", "api_key_file"])]
     pub local: Option<PathBuf>,
-    /// Tenant of agent names that are given without one [env: CAXTON_TENANT]
+    /// Tenant of names that are given without one, and of lists; commands for the whole cluster refuse the flag [env: CAXTON_TENANT]
     #[arg(long, global = true, value_name = "NAME", help_heading = "Node", add = complete::names(&resources::TENANT))]
     pub tenant: Option<String>,
     /// Output format

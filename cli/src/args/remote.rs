@@ -32,9 +32,9 @@ pub struct CreateEnrollToken {
     /// Put the agents into this group, for use in policies; can be repeated
     #[arg(long = "group", value_name = "GROUP", add = complete::names(&resources::GROUP))]
     pub groups: Vec<Name>,
-    /// How long devices can enrol: 1m to 365d
-    #[arg(long, value_name = "TIME", default_value = "24h", value_parser = parse_duration)]
-    pub expires_in: Duration,
+    /// How long devices can enrol: 1m to 365d; if absent, 24h or until your credential expires
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    pub expires_in: Option<Duration>,
     /// How many devices can enrol
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub max_uses: u32,
@@ -56,6 +56,9 @@ pub struct CreateEnrollToken {
     /// Give the agents entities, such as default/NAME/job-7, so that several programs on a device handle messages at the same time
     #[arg(long)]
     pub entities: bool,
+    /// Make it independent of your credential, with which it otherwise ends and expires; for administrators
+    #[arg(long)]
+    pub lasting: bool,
 }
 
 /// `caxton session …`.

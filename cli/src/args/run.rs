@@ -46,9 +46,12 @@ Exit 1: the run has failed, was cancelled or has refused. Exit 7: timeout.")]
     Cancel {
         /// ID of the run's message, or its beginning
         run: String,
-        /// Reason, for the program, the sender and the audit log
+        /// Internal note, only for the audit log
         #[arg(long, value_name = "TEXT")]
         reason: Option<String>,
+        /// Text for the program and the sender
+        #[arg(long, value_name = "TEXT")]
+        message: Option<String>,
         /// End the run at once, without compensation
         #[arg(long)]
         force: bool,
@@ -136,8 +139,15 @@ pub enum ApprovalCommand {
         #[arg(short, long)]
         yes: bool,
     },
-    /// Refuse a held call; its program receives the reason
-    Refuse(Decide),
+    /// Refuse a held call
+    Refuse {
+        /// The approval and the reason.
+        #[command(flatten)]
+        decision: Decide,
+        /// Text for the program, which may pass it on to the sender
+        #[arg(long, value_name = "TEXT")]
+        message: Option<String>,
+    },
 }
 
 /// The arguments of a decision about a held call.
@@ -145,7 +155,7 @@ pub enum ApprovalCommand {
 pub struct Decide {
     /// ID of the approval, or its beginning
     pub approval: String,
-    /// Reason, for the audit log
+    /// Internal note, for the audit log and other approvers
     #[arg(long, value_name = "TEXT")]
     pub reason: Option<String>,
     /// Decide only if the call has this digest, which `approval show` prints

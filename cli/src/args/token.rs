@@ -73,9 +73,9 @@ pub struct CreateToken {
     /// Create a join token
     #[arg(long)]
     pub join: bool,
-    /// Lifetime; of a join token, 1m to 30d
-    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = parse_duration)]
-    pub ttl: Duration,
+    /// Lifetime; of a join token, 1m to 30d. If absent, 1h or until your credential expires
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    pub ttl: Option<Duration>,
     /// Number of nodes that can join with it, 1 to 1000
     #[arg(
         long,
@@ -96,6 +96,9 @@ pub struct CreateToken {
     /// The contents of a capability token.
     #[command(flatten)]
     pub terms: TokenTerms,
+    /// Make it independent of your credential, with which it otherwise ends and expires; for administrators
+    #[arg(long, conflicts_with = "issuer_key_file")]
+    pub lasting: bool,
 }
 
 /// The contents of one block of a capability token.

@@ -4,12 +4,14 @@ use std::{ffi::OsString, io::IsTerminal as _};
 
 use clap::{
     Arg, ArgAction, ArgMatches, Args as _, Command, CommandFactory as _, FromArgMatches as _,
+    error::ErrorKind,
 };
 
 use super::{
     Cli, Global,
     examples::{Example, examples},
     plain::{self, Plain},
+    scope,
 };
 use crate::fixes::Invocation;
 
@@ -38,6 +40,7 @@ const CHANGING: &[&str] = &[
     "agent unfreeze",
     "agent unpin",
     "apikey create",
+    "apikey token",
     "approval approve",
     "approval refuse",
     "cluster delete",
@@ -204,7 +207,16 @@ pub fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
     // Each command with the flag has a value for it, also if it is not given.
     let mut flags = inner.filter(|matches| matches.ids().any(|id| id == DRY_RUN));
     cli.global.is_dry_run = flags.any(|matches| matches.get_flag(DRY_RUN));
-    Ok(cli)
+    let names = std::iter::successors(matches.subcommand(), |(_, outer)| outer.subcommand());
+    let path = Vec::from_iter(names.map(|(name, _)| name)).join(" ");
+    let words = Vec::from_iter(args.iter().map(|word| word.to_string_lossy().into_owned()));
+    match scope::refusal(&path, &words, &cli.global) {
+        Some(refusal) => Err(clap::Error::raw(
+            ErrorKind::ArgumentConflict,
+            format!("{refusal}\n"),
+        )),
+        None => Ok(cli),
+    }
 }
 
 /// A command line as errors refer to it, whether it is valid or not.

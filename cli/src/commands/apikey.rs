@@ -2,7 +2,7 @@
 
 use caxton_api::{
     paths,
-    types::{ApiKey, NewApiKey},
+    types::{ApiKey, NewApiKey, NewServiceToken, ServiceToken},
 };
 use reqwest::Method;
 use zeroize::Zeroizing;
@@ -21,7 +21,25 @@ use crate::{
 pub(super) async fn run(app: &App, command: ApiKeyCommand) -> Result<Exit, CliError> {
     match command {
         ApiKeyCommand::Create(args) => create(app, &args).await,
+        ApiKeyCommand::Token { scopes } => service_token(app, scopes).await,
     }
+}
+
+async fn service_token(app: &App, scopes: Vec<String>) -> Result<Exit, CliError> {
+    let request =
+        Request::new(Method::POST, paths::SERVICE_TOKENS).json(&NewServiceToken { scopes })?;
+    let made: ServiceToken = app.client()?.call(request).await?;
+    (app.terminal).item_as(&shapes::SERVICE_TOKEN, &made, |_| {
+        sanitize(&made.token, false) + "\n"
+    })?;
+    app.terminal.hint(&sanitize(
+        &format!(
+            "  valid until {}; secret, and shown only once",
+            made.expires_at
+        ),
+        false,
+    ));
+    Ok(Exit::Ok)
 }
 
 async fn create(app: &App, args: &CreateApiKey) -> Result<Exit, CliError> {
@@ -74,7 +92,8 @@ fn new_key(args: &CreateApiKey) -> NewApiKey {
         operator: args.operator.clone(),
         scopes: args.scopes.clone(),
         networks: args.networks.clone(),
-        ttl_s: Some(args.ttl.as_secs()),
+        ttl_s: args.ttl.map(|ttl| ttl.as_secs()),
+        lasting: args.lasting,
     }
 }
 
@@ -91,8 +110,13 @@ fn summary(rest: &ApiKey) -> String {
     } else {
         rest.scopes.join(", ")
     };
+    let source = rest
+        .ends_with
+        .last()
+        .map(|source| format!(", or the revocation of {source}"))
+        .unwrap_or_default();
     let facts = format!(
-        "  {} acts for {}: {scopes}; valid until {ends}. The key is secret and shown only once",
+        "  {} acts for {}: {scopes}; valid until {ends}{source}. The key is secret and shown only once",
         rest.name, rest.operator
     );
     format!("{}\n{}", sanitize(&facts, false), usage("FILE"))
@@ -115,6 +139,8 @@ mod tests {
     fn made() -> ApiKey {
         ApiKey {
             is_session: false,
+            ends_with: Vec::new(),
+            outlasts: Vec::new(),
             name: "laptop".to_owned(),
             credential: "key:laptop".to_owned(),
             operator: "ada".to_owned(),
@@ -156,7 +182,8 @@ mod tests {
             operator: None,
             scopes: vec!["run acme/*".to_owned()],
             networks: vec!["192.0.2.0/24".to_owned()],
-            ttl: Duration::from_secs(90),
+            ttl: Some(Duration::from_secs(90)),
+            lasting: false,
             out: None,
         });
         assert_eq!(

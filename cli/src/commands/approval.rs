@@ -16,6 +16,7 @@ use crate::{
     error::CliError,
     exit::Exit,
     render::{details, document, shapes},
+    values::sanitize,
 };
 
 pub(super) async fn run(app: &App, command: ApprovalCommand) -> Result<Exit, CliError> {
@@ -48,7 +49,7 @@ pub(super) async fn run(app: &App, command: ApprovalCommand) -> Result<Exit, Cli
             }
             // SECURITY: the node accepts the decision only for the call that was shown.
             decision.digest.get_or_insert(shown.digest);
-            let request = request(paths::APPROVAL_APPROVE, &shown.id, decision)?;
+            let request = request(paths::APPROVAL_APPROVE, &shown.id, decision, None)?;
             let effect = &format!("approves the call `{}` of {}", shown.target, shown.agent);
             Question {
                 effect,
@@ -59,12 +60,12 @@ pub(super) async fn run(app: &App, command: ApprovalCommand) -> Result<Exit, Cli
             .await?;
             decide(app, &client, request).await
         }
-        ApprovalCommand::Refuse(decision) => {
+        ApprovalCommand::Refuse { decision, message } => {
             let id = whole_id(&client, &decision.approval).await?;
             decide(
                 app,
                 &client,
-                request(paths::APPROVAL_REFUSE, &id, decision)?,
+                request(paths::APPROVAL_REFUSE, &id, decision, message)?,
             )
             .await
         }
@@ -97,11 +98,18 @@ async fn fetch(client: &Client, id: &str) -> Result<Approval, CliError> {
 
 fn describe(approval: &Approval) -> Result<String, CliError> {
     let facts = document::value(&Approval {
+        earlier_refusals: Vec::new(),
         content: None,
         content_base64: None,
         ..approval.clone()
     })?;
     let mut text = details::render(shapes::APPROVAL.columns, &facts, false, Timestamp::now());
+    for refusal in &approval.earlier_refusals {
+        text.push_str(&format!(
+            "\nWarning: {}\n",
+            sanitize(&refusal.to_string(), false)
+        ));
+    }
     if let Some((heading, content)) = approval.visible_content() {
         // SECURITY: the margin keeps the content from imitating the facts or the prompt.
         text.push_str(&format!(
@@ -112,9 +120,18 @@ fn describe(approval: &Approval) -> Result<String, CliError> {
     Ok(text)
 }
 
-fn request(path: &str, id: &str, decision: Decide) -> Result<Request, CliError> {
+fn request(
+    path: &str,
+    id: &str,
+    decision: Decide,
+    message: Option<String>,
+) -> Result<Request, CliError> {
     let Decide { reason, digest, .. } = decision;
-    Request::new(Method::POST, fill(path, &[id])).json(&NewDecision { reason, digest })
+    Request::new(Method::POST, fill(path, &[id])).json(&NewDecision {
+        reason,
+        message,
+        digest,
+    })
 }
 
 async fn decide(app: &App, client: &Client, request: Request) -> Result<Exit, CliError> {

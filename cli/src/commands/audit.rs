@@ -4,7 +4,7 @@ use std::{fs, io::BufReader, path::Path};
 
 use caxton_api::{
     paths,
-    types::{AuditCosignature, AuditHead, AuditLine, AuditProof, Page},
+    types::{AuditCosignature, AuditHead, AuditLine, AuditProof, AuditVerification, Page},
 };
 use caxton_audit::{
     Integrity, KeyKind, Report, SignedCheckpoint, Terms, VerifierKey, VerifyExportError,
@@ -67,6 +67,14 @@ pub(super) async fn run(app: &App, command: AuditCommand) -> Result<Exit, CliErr
                 for AuditCosignature { witness, size, .. } in &head.cosigned {
                     let line = format!("cosigned by {witness} up to {size} lines");
                     app.terminal.line(&line)?;
+                }
+                if let Some(AuditVerification { at, size, finding }) = &head.verification {
+                    app.terminal.line(&match finding {
+                        Some(finding) => {
+                            format!("the node has found its log damaged at {at}: {finding}")
+                        }
+                        None => format!("the node has verified {size} lines at {at}"),
+                    })?;
                 }
             }
             Ok(Exit::Ok)

@@ -195,6 +195,10 @@ pub(super) async fn revoke(app: &App, args: &Revoke) -> Result<Exit, CliError> {
     let request = Request::new(Method::POST, paths::REVOCATIONS).json(&wanted)?;
     let revoked: Vec<RevokedCertificate> = app.client()?.call(request).await?;
     app.terminal.list(&shapes::REVOKED, &revoked)?;
+    for one in revoked.iter().filter(|_| app.terminal.format.is_human()) {
+        app.terminal
+            .write(&super::revoke::consequences(&one.consequences))?;
+    }
     Ok(Exit::Ok)
 }
 

@@ -1,43 +1,34 @@
-//! `caxton backup` and `caxton restore`. The node sends and receives plain data; only this command has the passphrase.
+//! `caxton backup`, and what `restore` shares with it. The node sends and receives plain data; only these commands have the passphrase.
 
+mod restore;
 mod selection;
 mod source;
 
 use std::{
-    collections::BTreeSet,
     fs::File,
     io::{BufReader, BufWriter, Write as _},
     path::{Path, PathBuf},
-    sync::Arc,
 };
 
-use caxton_api::{
-    paths,
-    types::{Secret, counted},
-};
-use caxton_capabilities::Address;
+use caxton_api::{paths, types::counted};
 use caxton_pki::{SealCost, SealedReader, SealedWriter};
-use reqwest::Method;
 use serde_json::json;
-use tokio::{
-    sync::{mpsc, oneshot},
-    task::spawn_blocking,
-};
 
+pub(super) use self::restore::restore;
 use self::{
     selection::{Selection, counts},
     source::Source,
 };
 use super::{App, security::passphrase};
 use crate::{
-    args::{Backup, PassphraseFrom, Restore},
-    client::{Client, Request, WASM},
+    args::{Backup, PassphraseFrom},
+    client::Request,
     error::CliError,
     exit::Exit,
     explain,
     node::{
         Handover,
-        backup::{self, Archive, ArchiveError, ArchiveReader, Contents, Piece},
+        backup::{self, Archive, ArchiveError, ArchiveReader, Contents},
         security::Passphrase,
     },
     render::shapes,
@@ -129,9 +120,10 @@ fn report(
     file: &Path,
     archive: &Archive,
     contents: Contents,
-    skipped: &[Address],
+    restore: Option<&Selection>,
     done: &str,
 ) -> Result<Exit, CliError> {
+    let skipped = restore.map_or(&[][..], |selection| &selection.skipped);
     let taken = i64::try_from(archive.header.taken_ms)
         .ok()
         .and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok())
@@ -153,6 +145,11 @@ fn report(
     {
         fields.insert("entities".to_owned(), json!(contents.entities));
     }
+    if let Some((selection, fields)) = restore.zip(document.as_object_mut()) {
+        fields.insert("added".to_owned(), json!(selection.report.added));
+        fields.insert("left_out".to_owned(), json!(selection.report.left_out));
+    }
+    let added = restore.map(Selection::added).unwrap_or_default();
     let restored = counts(contents.agents, contents.entities, skipped);
     let parts = [
         (contents.keys, "key"),
@@ -161,7 +158,7 @@ fn report(
     ];
     let parts = parts.map(|(count, what)| counted(count, what)).join(", ");
     app.terminal.item_as(&shapes::BACKUP, &document, |_| {
-        format!("✓ {done}: {restored}, {parts}\n")
+        format!("✓ {done}: {restored}, {parts}{added}\n")
     })?;
     for gap in gaps(archive) {
         app.terminal.hint(&format!("  ! {gap}"));
@@ -269,164 +266,7 @@ pub(super) async fn backup(app: &App, args: Backup) -> Result<Exit, CliError> {
         file,
         &archive,
         contents,
-        &[],
+        None,
         &format!("{} written and verified", file.display()),
     )
-}
-
-pub(super) async fn restore(app: &App, args: Restore) -> Result<Exit, CliError> {
-    let passphrase = passphrase(app, &args.passphrase, false)?;
-    let progress = app.terminal.progress();
-    progress.step("  reading the backup …");
-    let sources = args.files.iter().map(|file| Source::open(file));
-    let sources = sources.collect::<Result<Vec<_>, _>>()?;
-    let file = first_of(&sources);
-    progress.step("  verifying the backup …");
-    let (mut archive, contents) = trial_restore(&sources, &passphrase)?;
-    if args.verify {
-        drop(progress);
-        return report(
-            app,
-            file,
-            &archive,
-            contents,
-            &[],
-            &match args.files.len() {
-                1 => format!("{} is sound", file.display()),
-                files => format!("{files} backups are sound"),
-            },
-        );
-    }
-    let client = app.client()?;
-    if !args.agents.is_empty() {
-        // SECURITY: an operator who restores one agent does not expect a deleted secret or webhook to be valid again.
-        archive.omit_external();
-    }
-    let mut selection = Selection::new(app, &archive, file, &args).await?;
-    let classes = archive.classes_step(selection.agents.iter().chain(&selection.entities));
-    if let Some((_, Some(key))) = &classes {
-        app.terminal.hint(&format!(
-            "  restricted agents run only on nodes with the key {key} as `secrets.key_file` or `previous_key_file`; `caxton doctor` checks that"
-        ));
-    }
-    if app.global.is_dry_run {
-        drop(progress);
-        app.terminal.dry_run(&selection.plan())?;
-        return Ok(Exit::Ok);
-    }
-    progress.step(&format!("  restoring {} …", selection.counts()));
-    let (archive, mut contents) = (Arc::new(archive), Contents::default());
-    if let Some((classes, _)) = classes {
-        client.succeed(step(classes).endless()).await?;
-    }
-    if !selection.has_only_entities {
-        let agents = selection.agents.clone();
-        let sent = send(&client, Arc::clone(&archive), agents, args.anywhere).await?;
-        contents = sent.map_err(|error| failed("cannot be restored", file, &error))?;
-    }
-    for entity in &selection.entities {
-        match send_entity(&client, &archive, file, entity, false).await? {
-            Some(sent) => {
-                contents.entities += 1;
-                contents.keys += sent.keys;
-                contents.messages += sent.messages;
-            }
-            None => selection.skipped.push(entity.clone()),
-        }
-    }
-    drop(progress);
-    report(
-        app,
-        file,
-        &archive,
-        contents,
-        &selection.skipped,
-        &match args.files.first() {
-            Some(named) if named != file => format!("{} restored", file.display()),
-            _ => "restored".to_owned(),
-        },
-    )?;
-    if let Some(kept) = selection.kept() {
-        app.terminal.hint(&format!("  {kept}"));
-    }
-    hint_locked_secrets(app, &client).await;
-    Ok(Exit::Ok)
-}
-
-/// A backup does not contain the key of its secrets.
-async fn hint_locked_secrets(app: &App, client: &Client) {
-    let secrets = client
-        .list::<Secret>(Request::get(paths::SECRETS), usize::MAX)
-        .await;
-    let secrets = secrets.unwrap_or_default();
-    let locked: Vec<&Secret> = secrets
-        .iter()
-        .filter(|secret| secret.state == "locked")
-        .collect();
-    if let Some(key) = locked.iter().find_map(|secret| secret.key.as_ref()) {
-        app.terminal.hint(&format!(
-            "  {} cannot be used: give all nodes the key {key} as `secrets.previous_key_file`",
-            counted(locked.len(), "secret")
-        ));
-    }
-}
-
-fn step(bytes: Vec<u8>) -> Request {
-    Request::new(Method::POST, paths::RESTORE).body("application/octet-stream", bytes)
-}
-
-fn not_in_backup(kind: &str, address: &Address) -> CliError {
-    let what = format!("the backup contains no {kind} `{address}`");
-    CliError::new(&explain::INPUT, Exit::NotFound, what)
-}
-
-/// Restores an entity, or only checks that it can. Returns `None` if it exists.
-async fn send_entity(
-    client: &Client,
-    archive: &Archive,
-    file: &Path,
-    entity: &Address,
-    is_dry_run: bool,
-) -> Result<Option<Contents>, CliError> {
-    let (bytes, contents) = archive
-        .entity_step(entity, is_dry_run)
-        .map_err(|error| match error {
-            ArchiveError::Source(too_large) => {
-                CliError::new(&explain::INPUT, Exit::Failed, too_large)
-            }
-            other => failed("cannot be restored", file, &other),
-        })?
-        .ok_or_else(|| not_in_backup("entity", entity))?;
-    let answer = client.succeed(step(bytes).endless()).await?;
-    Ok(client.bytes(answer).await?.is_empty().then_some(contents))
-}
-
-/// Sends the pieces of a restore, which another thread reads.
-async fn send(
-    client: &Client,
-    archive: Arc<Archive>,
-    wanted: BTreeSet<Address>,
-    anywhere: bool,
-) -> Result<Result<Contents, ArchiveError>, CliError> {
-    let (pieces, mut read) = mpsc::channel(1);
-    let reading = spawn_blocking(move || {
-        archive.restore(&wanted, anywhere, &mut |piece| {
-            let (reply, answer) = oneshot::channel();
-            pieces
-                .blocking_send((piece, reply))
-                .map_err(|_failed| ArchiveError::Ended)?;
-            answer
-                .blocking_recv()
-                .map_err(|_failed| ArchiveError::Ended)
-        })
-    });
-    while let Some((piece, reply)) = read.recv().await {
-        let request = match piece {
-            Piece::Program(bytes) => Request::new(Method::POST, paths::PROGRAMS).body(WASM, bytes),
-            Piece::Step(bytes) => step(bytes),
-        };
-        let answer = client.succeed(request.endless()).await?;
-        let _ended = reply.send(client.bytes(answer).await?);
-    }
-    Ok(reading.await.unwrap_or(Err(ArchiveError::Ended)))
 }

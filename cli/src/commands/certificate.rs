@@ -28,7 +28,8 @@ pub(super) async fn make(app: &App, args: &MakeCertificate) -> Result<(), CliErr
     };
     let body = NewOperatorCertificate {
         request,
-        ttl_s: Some(args.ttl.as_secs()),
+        ttl_s: args.ttl.map(|ttl| ttl.as_secs()),
+        lasting: args.lasting,
     };
     let path = paths::fill(paths::OPERATOR_CERTIFICATES, &[&args.name]);
     let request = Request::new(Method::POST, path).json(&body)?;

@@ -122,10 +122,16 @@ fn validate(app: &App, file: &Path) -> Result<Exit, CliError> {
         }
     });
     match validated {
-        Ok(_sound) => {
-            let verdict = json!({ "verdict": "ok", "file": shown });
+        Ok(sound) => {
+            let warnings = sound.config.warnings;
+            let mut verdict = json!({ "verdict": "ok", "file": shown });
+            if let Some(fields) = verdict.as_object_mut().filter(|_| !warnings.is_empty()) {
+                fields.insert("warnings".to_owned(), json!(warnings));
+            }
             app.terminal.item_as(&shapes::VERDICT, &verdict, |_| {
-                format!("✓ {shown} is valid\n")
+                let mut text = format!("✓ {shown} is valid\n");
+                text.extend(warnings.iter().flat_map(|line| ["warning: ", line, "\n"]));
+                text
             })?;
             Ok(Exit::Ok)
         }

@@ -293,7 +293,7 @@ impl Sender<'_> {
                 placement.nodes.clone()
             },
             node: pinned_to,
-            labels: placement.labels.iter().cloned().collect(),
+            labels: placement.labels()?,
             spread: placement.spread,
             ..overrides.patch()?
         };

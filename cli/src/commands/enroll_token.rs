@@ -50,7 +50,8 @@ async fn create(app: &App, args: CreateEnrollToken) -> Result<Exit, CliError> {
         protocols: args.protocols,
         entities: args.entities,
         max_uses: Some(args.max_uses.into()),
-        expires_in_s: Some(args.expires_in.as_secs()),
+        expires_in_s: args.expires_in.map(|ttl| ttl.as_secs()),
+        lasting: args.lasting,
     };
     let request = Request::new(Method::POST, paths::ENROLLMENT_TOKENS).json(&new)?;
     let created: EnrollmentToken = client.call(request).await?;

@@ -37,6 +37,8 @@ Environment variables. They take precedence over the context, and flags over the
   CAXTON_SERVER     address of the node, https://HOST:PORT
   CAXTON_CA_FILE    PEM file with the certificates to trust
   CAXTON_API_KEY    the API key itself
+  CAXTON_DEPLOYER_KEY
+                    the key itself that signs deployments, in place of the file deployer.key
   CAXTON_TENANT     tenant of agent names that are given without one
   CAXTON_CONFIG     configuration file of a node, in place of /etc/caxton/node.yaml
   CAXTON_DEVICE_DIR, CAXTON_AGENT_SOCKET

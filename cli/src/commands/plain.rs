@@ -1,12 +1,19 @@
 //! `list`, `show` and `delete` of any resource, and how other commands name one.
 
-use caxton_api::{paths, resources::Resource, types::Member};
+use caxton_api::{
+    paths,
+    resources::Resource,
+    types::{Consequences, Member},
+};
 use caxton_capabilities::Address;
 use reqwest::Method;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use super::{App, SUGGEST_MAX, address, confirm::Question, report_done, suggested, watched};
+use super::{
+    App, SUGGEST_MAX, address, confirm::Question, report_done, revoke::consequences, suggested,
+    watched,
+};
 use crate::{
     args::Plain,
     client::{Client, Request},
@@ -120,11 +127,21 @@ async fn delete(
         yes,
     };
     let request = Request::new(Method::DELETE, path);
-    if let Err(error) = question.send(app, client, request).await {
-        return Err(suggest(client, resource, &name, error).await);
-    }
+    let answer = match question.send(app, client, request).await {
+        Ok(answer) => answer,
+        Err(error) => return Err(suggest(client, resource, &name, error).await),
+    };
     let done = format!("{noun} {name} deleted");
-    report_done(app, &shapes::OUTCOME, &Value::Null, &done)?;
+    // The deletion of an operator lists what they have created.
+    match serde_json::from_value::<Consequences>(answer) {
+        Ok(all) => {
+            let document = json!({ "outcome": done, "consequences": all });
+            app.terminal.item_as(&shapes::OUTCOME, &document, |_| {
+                format!("✓ {done}\n{}", consequences(&all))
+            })?;
+        }
+        Err(_empty) => report_done(app, &shapes::OUTCOME, &Value::Null, &done)?,
+    }
     let members = client.list::<Member>(Request::get(paths::MEMBERS), usize::MAX);
     let mut absent = members.await.unwrap_or_default();
     absent.retain(|member| !member.is_own && !member.is_connected && member.state != "left");

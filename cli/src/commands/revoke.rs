@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use caxton_api::{
     codes, paths,
-    types::{AccessRevocation, Agent, NewAccessRevocation},
+    types::{AccessRevocation, Agent, Consequences, NewAccessRevocation},
 };
 use caxton_capabilities::TokenId;
 use reqwest::Method;
@@ -299,12 +299,24 @@ fn row(revoked: &AccessRevocation) -> Value {
         "reason": revoked.reason,
         "effective_on": revoked.effective_on,
         "awaited": revoked.awaited,
+        "consequences": revoked.consequences,
     })
 }
 
 fn summary(revoked: &AccessRevocation) -> String {
     let text = line(&format!("✓ {} {} revoked", revoked.noun(), revoked.id));
-    text + &members(&revoked.effective_on, &revoked.awaited)
+    text + &members(&revoked.effective_on, &revoked.awaited) + &consequences(&revoked.consequences)
+}
+
+/// A line for each thing that a revoked operator, key or certificate has created.
+pub(super) fn consequences(all: &Consequences) -> String {
+    let lines = |label: &str, things: &[String]| -> String {
+        things
+            .iter()
+            .map(|thing| line(&format!("  {label:12}  {thing}")))
+            .collect()
+    };
+    lines("also ended", &all.ended) + &lines("still valid", &all.remaining)
 }
 
 fn line(text: &str) -> String {
@@ -335,6 +347,7 @@ mod tests {
             reason: "lost".to_owned(),
             effective_on: vec!["node-1".to_owned(), "node-2".to_owned()],
             awaited: vec!["node-3".to_owned()],
+            consequences: Consequences::default(),
         }
     }
 

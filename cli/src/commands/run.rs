@@ -63,11 +63,20 @@ pub(super) async fn run(app: &App, command: RunCommand) -> Result<Exit, CliError
             drop(spinner);
             report(app, &run?)
         }
-        RunCommand::Cancel { run, reason, force } => {
+        RunCommand::Cancel {
+            run,
+            reason,
+            message,
+            force,
+        } => {
             let client = app.client()?;
             let id = whole_id(&client, &run).await?;
-            let request = Request::new(Method::POST, fill(paths::RUN_CANCEL, &[&id]))
-                .json(&CancelRun { reason, force })?;
+            let request =
+                Request::new(Method::POST, fill(paths::RUN_CANCEL, &[&id])).json(&CancelRun {
+                    reason,
+                    message,
+                    force,
+                })?;
             outcome(
                 app,
                 &client.call_or_empty(request).await?,

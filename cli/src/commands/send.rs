@@ -288,10 +288,12 @@ fn show(app: &App, args: &SendArgs, sent: &Sent, trace: Option<&Trace>) -> Resul
         if !terminal.format.is_json() {
             writeln!(terminal.err(), "{}", drawn.trim_end())?;
         }
-        let is_refused = |message: &caxton_api::types::TracedMessage| {
-            message.fault.as_deref() == Some("nobody-waits")
-        };
-        if !args.wait && trace.messages.iter().any(is_refused) {
+        if !args.wait
+            && trace
+                .messages
+                .iter()
+                .any(|message| message.state == "unread")
+        {
             terminal.hint("  the reply was dropped: add --wait to receive it");
         }
     } else if sent.state.is_some() {

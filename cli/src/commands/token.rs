@@ -68,7 +68,8 @@ pub(super) async fn run(app: &App, command: TokenCommand) -> Result<Exit, CliErr
 /// Creates a join token. Prints only the token; in formats for programs, all fields.
 async fn create(app: &App, args: CreateToken) -> Result<Exit, CliError> {
     let new = NewJoinToken {
-        ttl_s: Some(args.ttl.as_secs()),
+        ttl_s: args.ttl.map(|ttl| ttl.as_secs()),
+        lasting: args.lasting,
         uses: Some(args.uses.into()),
         hosts: args.hosts,
     };
@@ -84,9 +85,9 @@ async fn create(app: &App, args: CreateToken) -> Result<Exit, CliError> {
         1 => "one node".to_owned(),
         several => format!("{several} nodes"),
     };
-    let ttl = args.ttl;
+    let until = &made.expires_at;
     app.terminal.hint(&format!(
-        "  valid for {nodes}, for {ttl:?}; secret, and shown only once\n  next  caxton node start --join HOST:PORT --token-stdin    on the new machine"
+        "  valid for {nodes}, until {until}; secret, and shown only once\n  next  caxton node start --join HOST:PORT --token-stdin    on the new machine"
     ));
     Ok(Exit::Ok)
 }

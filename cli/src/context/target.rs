@@ -5,7 +5,12 @@ use std::path::PathBuf;
 use super::{
     ClientCertificate, Contexts, DEFAULT_TENANT, Environment, Secret, read_api_key, read_text,
 };
-use crate::{deployer::KEY_FILE, error::CliError, exit::Exit, explain};
+use crate::{
+    deployer::{KEY_FILE, KEY_VARIABLE},
+    error::CliError,
+    exit::Exit,
+    explain,
+};
 
 /// The flags that select a node and credentials.
 #[derive(Clone, Debug, Default)]
@@ -37,8 +42,19 @@ pub struct Target {
     pub certificate: Option<ClientCertificate>,
     /// The tenant of agent names that are given without one.
     pub tenant: String,
-    /// The file of the deployer key; `None` if deployments are not signed.
-    pub deployer_key: Option<PathBuf>,
+    /// `None` if deployments are not signed.
+    pub deployer_key: Option<DeployerKey>,
+}
+
+/// Where the key is that signs deployments.
+#[derive(Clone, Debug)]
+pub struct DeployerKey {
+    /// The value of `CAXTON_DEPLOYER_KEY`, which takes precedence.
+    pub variable: Option<Secret>,
+    /// The file in the folder of the contexts, which may not exist yet.
+    pub file: PathBuf,
+    /// Whether this machine has no context, as the runner of a pipeline. A file that it creates would be lost.
+    pub is_transient: bool,
 }
 
 impl Target {
@@ -89,6 +105,11 @@ impl Target {
         let tenant = pick(&wanted.tenant, "CAXTON_TENANT")
             .or_else(|| context.and_then(|context| context.tenant.clone()));
         let server = server.or_else(|| context.map(|context| context.server.clone()));
+        let deployer_key = DeployerKey {
+            variable: environment.get(KEY_VARIABLE).map(Secret::new),
+            file: contexts.root.join(KEY_FILE),
+            is_transient: name.is_none(),
+        };
         Ok(Self {
             context: name,
             server: addresses(&server.unwrap_or_default())
@@ -98,7 +119,7 @@ impl Target {
             api_key,
             certificate,
             tenant: tenant.unwrap_or_else(|| DEFAULT_TENANT.to_owned()),
-            deployer_key: Some(contexts.root.join(KEY_FILE)),
+            deployer_key: Some(deployer_key),
         })
     }
 }

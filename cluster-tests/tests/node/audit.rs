@@ -81,7 +81,8 @@ fn audit_log_records_operations_and_refusals_and_verifies_offline() -> Result<()
     let allowed = of("authorization.allow");
     let deployed = allowed.iter().find(|event| {
         field(event, "resource") == "default/ping"
-            && field(event, "action").starts_with("deploy PUT ")
+            && field(event, "action") == "deploy"
+            && field(event, "request").starts_with("PUT ")
     });
     let deployed = deployed.with_context(|| format!("{found:?}"))?;
     ensure!(field(deployed, "actor") == "operator:admin" && field(deployed, "result") == "success");

@@ -37,7 +37,7 @@ async fn entity_is_restored_only_if_it_is_missing_and_fits_into_its_agent() -> R
     restore("ada --dry-run", 0, "skipped 1 entity")?;
     restore("ada -o json", 0, "default/one/ada")?;
     assert_eq!(operator.ask(add("ada")).await?, "3");
-    let events = caxton("audit list --type resource.created -o ndjson")?;
+    let events = caxton("audit list --type administration.backup_restored -o ndjson")?;
     assert_eq!(
         events
             .lines()

@@ -156,6 +156,7 @@ async fn agents_can_be_frozen_and_removed_on_a_full_disk() -> Result<()> {
             .then_some(()))
     })
     .await?;
+    super::checks::until_finding(&home, "disk", "fail", "free for data")?;
     home.run(["agent", "delete", AGENT, "--yes"])?.expect(0)?;
     home.run(["agent", "unfreeze"])?.expect(0)?;
     ensure!(operator.agent(AGENT).await.is_err());

@@ -144,16 +144,17 @@ async fn keys_need_their_own_right_and_each_access_is_audited_without_values() -
         kv(&home, &set)?.expect(4)?;
     }
     let all = events(&home)?;
-    let has = |kind: &str, action: &str, resource: &str, actor: &str| {
+    let has = |kind: &str, (action, request): (&str, &str), resource: &str, actor: &str| {
         all.iter().any(|event| {
             event["event_type"] == kind
                 && event["action"] == action
+                && event["request"] == request
                 && event["resource"] == resource
                 && event["actor"] == actor
         })
     };
     let (allow, deny) = ("authorization.allow", "authorization.deny");
-    let (read, write) = ("kv-read GET kv plan", "kv-write PUT kv plan");
+    let (read, write) = (("kv-read", "GET kv plan"), ("kv-write", "PUT kv plan"));
     ensure!(has(allow, read, "default/own", "operator:dora"), "{all:?}");
     // Of repeated denials, the first is written.
     ensure!(has(deny, write, "default/own", "operator:dora"), "{all:?}");

@@ -123,7 +123,7 @@ async fn each_message_and_ended_run_has_one_event_although_the_node_is_killed() 
     })
     .await?;
     ensure!(node.stop()?.success());
-    assert_eq!(count(r#""action":"send "#)?, KILLS);
+    assert_eq!(count(r#""action":"send""#)?, KILLS);
     assert_eq!(count("agent.run_ended")?, KILLS);
     assert_eq!(count("audit_gap")?, 0);
     Ok(())
@@ -148,7 +148,7 @@ async fn summaries_count_every_message_also_at_a_stop() -> Result<()> {
     let sent = || {
         events
             .lines()
-            .filter(|line| line.contains(r#""action":"send "#))
+            .filter(|line| line.contains(r#""action":"send""#))
     };
     let count = |line: &str| line.split_once("count=")?.1.split(' ').next()?.parse().ok();
     assert_eq!(

@@ -101,6 +101,16 @@ fn unencrypted_production_data_opens_after_the_command_of_the_refusal() -> Resul
     let unprotected = format!("{CA}, require_protection: false}}\nencryption: {{key_file: none}}");
     configure(&mut home, "one", &unprotected)?;
     succeed(&home, INIT)?;
+    let node = home.start_node(&[])?;
+    let doctor = format!("CAXTON_SERVER={} caxton doctor", node.ready["api_url"]);
+    super::checks::until_in(
+        &home,
+        &doctor,
+        "protection",
+        "warn",
+        "no encryption at rest",
+    )?;
+    node.stop()?;
     assert!(is_readable(&home, "one", "cxk1_")?);
 
     configure(&mut home, "one", &format!("{CA}}}"))?;

@@ -6,8 +6,8 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
-use anyhow::{Context as _, Result, bail};
-use caxton_cluster_tests::{CommandOutput, Home, NodeProcess};
+use anyhow::{Context as _, Result, bail, ensure};
+use caxton_cluster_tests::{CommandOutput, Home, NodeProcess, polls};
 
 use crate::node::binary;
 
@@ -65,6 +65,31 @@ pub(crate) fn run(home: &Home, line: &str) -> Result<CommandOutput> {
 pub(crate) fn succeed(home: &Home, line: &str) -> Result<String> {
     let ran = run(home, line)?.expect(0).context(line.to_owned())?;
     Ok(ran.text().trim_end().to_owned())
+}
+
+/// Runs a line that must fail with this text in its error.
+pub(crate) fn refused(home: &Home, line: &str, text: &str) -> Result<()> {
+    let ran = run(home, line)?;
+    let error = Vec::from_iter(ran.stderr.split_whitespace()).join(" ");
+    ensure!(
+        ran.code != 0 && error.contains(text),
+        "`{line}` exits with {}, without `{text}`: {error}",
+        ran.code
+    );
+    Ok(())
+}
+
+/// Repeats a line until it succeeds.
+pub(crate) fn until(home: &Home, line: &str) -> Result<String> {
+    let mut last = String::new();
+    for () in polls() {
+        let ran = run(home, line)?;
+        if ran.code == 0 {
+            return Ok(ran.text());
+        }
+        last = ran.text() + &ran.stderr;
+    }
+    bail!("`{line}` does not succeed: {last}\n{}", home.log()?)
 }
 
 /// A line that runs on a terminal of 80 columns and 24 rows.

@@ -9,12 +9,12 @@ use crate::node::{
 };
 
 /// Waits until all nodes have the last change, and all copies of partitions are current.
-const HEALTHY: &str = "command caxton cluster status --wait healthy --timeout 60s";
+const HEALTHY: &str = "caxton cluster status --wait healthy --timeout 60s";
 
 /// Gives a tenant agents in partitions and on the third node, a waiting message, a dead letter, a secret and a role.
 fn fill(tenant: &str) -> String {
     format!(
-        "set -e; caxton() {{ command caxton --tenant {tenant} \"$@\"; }}
+        "set -e; export CAXTON_TENANT={tenant}
         caxton agent deploy demo:echo --name one; {HEALTHY}
         for name in two three gone; do caxton agent deploy demo:echo --name $name; done
         caxton agent deploy demo:echo --name pinned --node node-3

@@ -23,7 +23,7 @@ use tokio::{
 use crate::node::{
     external::server::{Received, document, receive, response},
     shell::succeed,
-    upgrade::{expect, home_from, restore, run, start_cluster},
+    upgrade::{expect, home_from, restore, start_cluster},
 };
 
 /// The home of the stopped nodes of commit c7783399 with their backup, and a time shortly after their stop.
@@ -334,16 +334,10 @@ fn check(open: fn(&Home) -> Result<Vec<NodeProcess>>) -> Result<()> {
         );
         use_integrations(&home, &nodes[0], &calls)?;
         let path = |name: &str| home.path().join(name).display().to_string();
-        run(
-            &home,
-            &format!(
-                "run verify {} --key-file {}",
-                path("receipt.json"),
-                path("audit.pub")
-            ),
-        )?
-        .expect(0)
-        .map(drop)
+        let (receipt, key) = (path("receipt.json"), path("audit.pub"));
+        home.run(["run", "verify", &receipt, "--key-file", &key])?
+            .expect(0)
+            .map(drop)
     };
     std::thread::scope(|scope| scope.spawn(inside).join().unwrap())
 }

@@ -85,7 +85,10 @@ impl<'a> Spread<'a> {
     }
 
     fn caxton(&self, line: &str) -> Result<String> {
-        succeed(self.home, &format!("caxton --tenant acme {line}"))
+        succeed(
+            self.home,
+            &format!("export CAXTON_TENANT=acme; caxton {line}"),
+        )
     }
 
     fn expect(&self, line: &str, part: &str) -> Result<()> {

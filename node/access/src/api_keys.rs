@@ -39,6 +39,15 @@ impl KeyOwner {
         Self::founding(operator)
     }
 
+    /// The same operator with other scopes, which the caller has found to be narrower.
+    #[must_use]
+    pub fn narrowed(&self, scopes: Scopes) -> Self {
+        Self {
+            scopes: Arc::new(scopes),
+            ..self.clone()
+        }
+    }
+
     /// SECURITY: a row with malformed scopes or networks yields no key.
     fn of(row: &KeyRow) -> Option<Self> {
         let networks = row.networks.iter().map(|text| text.parse());
@@ -136,6 +145,7 @@ mod tests {
     fn row(scopes: &[&str], networks: &[&str]) -> KeyRow {
         let texts = |all: &[&str]| all.iter().map(|text| (*text).to_owned()).collect();
         KeyRow {
+            has_lineage: true,
             login: None,
             hash: [1; 32],
             operator: "ann".parse().unwrap(),

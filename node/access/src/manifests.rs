@@ -193,6 +193,16 @@ impl Manifests {
         is_as_signed(signed.manifest(), address, version, imports)
     }
 
+    /// The id of the deleted key with which a version was signed, if any. Such a version goes on running, but is not returned to.
+    pub fn retired_signer(&self, version: &Version) -> Option<String> {
+        let id = SignedManifest::from_bytes(&version.manifest)
+            .ok()?
+            .key()
+            .to_string();
+        let access = &self.access_service.in_force().access;
+        access.is_retired_deployer(&id).then_some(id)
+    }
+
     /// Records that the signatures of the manifest with this digest are valid.
     fn remember(&self, digest: [u8; 32]) {
         let mut all = self.verified.lock().unwrap_or_else(PoisonError::into_inner);
@@ -250,7 +260,17 @@ fn verify(
             operator: name.clone(),
         })
     });
-    let deployers = Deployers::try_new(None, keys.take(1))?;
+    let retired = access
+        .retired_deployers
+        .get(&id)
+        .filter(|_| !must_be_active);
+    let retired = retired.and_then(|retired| {
+        Some(Deployer {
+            key: retired.public.parse().ok()?,
+            operator: retired.operator.clone(),
+        })
+    });
+    let deployers = Deployers::try_new(None, keys.chain(retired).take(1))?;
     if deployers.get(&signed.key()).is_none() {
         return Err(NotSigned::UnknownDeployer);
     }

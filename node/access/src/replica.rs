@@ -22,7 +22,7 @@ use tokio::{
 
 use super::{
     service::ChangeAccessError,
-    state::{Access, RowError},
+    state::{Access, ChangeError, RestoreReport, RowError, Wanted},
 };
 
 mod edit;
@@ -57,6 +57,8 @@ pub(crate) struct Current {
     pub(crate) is_known: bool,
     /// Whether it has rows that the leader has not recovered yet.
     has_lost: bool,
+    /// What the quota `secret_bytes` of each tenant counts.
+    pub(crate) secret_bytes: caxton_capabilities::SharedMap<String, i64>,
 }
 
 #[derive(Debug, Default)]
@@ -128,9 +130,19 @@ impl AccessReplica {
         self.current.subscribe()
     }
 
-    pub(crate) async fn omit_deleted(&self, export: &mut Access) {
+    pub(crate) fn secret_bytes(&self, tenant: &str) -> u64 {
+        (self.current.borrow().secret_bytes.get(tenant)).map_or(0, |bytes| bytes.unsigned_abs())
+    }
+
+    pub(crate) async fn plan_restore(
+        &self,
+        backup: &Access,
+        wanted: &Wanted,
+        is_own: bool,
+    ) -> Result<(Access, RestoreReport), ChangeError> {
         let held = self.held.lock().await;
-        export.omit(|name| held.rows.is_deleted(name));
+        (held.rows.committed)
+            .plan_restore(backup, wanted, is_own, &|name| held.rows.deleted_at(name))
     }
 
     /// Notes that this node decides by these changes.
@@ -226,6 +238,7 @@ impl AccessReplica {
                 timeline: held.rows.timeline.clone().unwrap_or_default(),
                 is_known: held.rows.timeline.is_some() || held.former.is_some(),
                 has_lost: !held.rows.lost.is_empty(),
+                secret_bytes: held.rows.sizes.tenants.clone(),
             };
         });
         Ok(())

@@ -48,7 +48,7 @@ impl CredentialBasis {
 /// The identity behind a service token.
 #[derive(Clone, Debug)]
 pub struct Service {
-    /// The operator, with the scopes of the original credential.
+    /// The operator, with the scopes that were requested, or else those of the original credential.
     pub owner: Arc<KeyOwner>,
     /// The id of the original credential, for the log: `key_…`.
     pub credential: String,

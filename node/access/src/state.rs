@@ -2,8 +2,10 @@
 //! made on a copy, which shares all other rows, and the caller commits the edited ones.
 //!
 //! - `operators`: operators, their deployment keys and API keys
+//! - `lineage`: which credentials have created a key, certificate, token or grant
+//! - `levels`: who can loosen a quota, block, revocation or class
 //! - `logins`: passwords, and the keys of sessions of the console
-//! - `tenants`: tenants and quotas
+//! - `tenants`: tenants and quotas; `deleted_tenants`: what they had at their deletion
 //! - `tenant_keys`: the keys of restricted content
 //! - `groups`: the groups of agents
 //! - `teams`: groups of operators that belong to a tenant, and the roles of groups
@@ -12,6 +14,7 @@
 //! - `secrets`: sealed secrets, their bindings and grants
 //! - `external`: models, servers of tools, databases and webhooks
 //! - `former`: what rows gave to deleted holders of names; `mentions`: the names in a policy
+//! - `restore`: what a backup adds
 //! - `table`, `rows`: the rows of one kind, and their names
 //! - `index`: the form that decisions are based on
 
@@ -20,14 +23,18 @@ use std::collections::BTreeSet;
 use caxton_capabilities::{Address, AgentClass, Name, TenantId, TokenId};
 use serde::{Deserialize, Serialize};
 
+mod deleted_tenants;
 mod external;
 mod former;
 mod groups;
 mod index;
+mod levels;
+mod lineage;
 mod logins;
 mod mentions;
 mod operators;
 mod policies;
+mod restore;
 mod revocations;
 mod rows;
 mod secrets;
@@ -36,12 +43,16 @@ mod teams;
 mod tenant_keys;
 mod tenants;
 
+pub(crate) use deleted_tenants::DELETION_KEPT_MS;
 pub use external::{
     Budget, DatabaseRow, HookRow, ModelRow, OAuthClient, Provider, RequestHeaders, Signature,
     ToolRow, ToolServer, hook_sender, of_tenant,
 };
+pub use levels::Level;
+pub use lineage::{Creation, CreationKind, Descendants, Lineage};
 pub use operators::{KeyRow, OperatorRow, RoleGrant};
 pub use policies::PolicyRow;
+pub use restore::{Reach, RestoreKind, RestoreReport, Wanted};
 pub use revocations::deployment;
 pub use rows::RowError;
 pub(crate) use rows::{Class, Edited};
@@ -96,9 +107,20 @@ pub struct Access {
     /// The names of deleted operators, which are never used again.
     #[serde(default)]
     deleted_operators: Table<Name, ()>,
+    /// By `NAME CREATED_MS`.
+    #[serde(default)]
+    deleted_tenants: Table<String, deleted_tenants::DeletedTenant>,
     /// For policies, secrets and webhooks, by the names of their rows: the deleted things that they still name.
     #[serde(default)]
     former: Table<String, former::FormerHolders>,
+    #[serde(default)]
+    lineages: Table<Creation, Lineage>,
+    /// For restrictions that a level below the cluster has set: the limit of each level.
+    #[serde(default)]
+    levels: Table<String, levels::Limits>,
+    /// Deleted keys of deployers, by id. They verify the versions that run, and sign nothing new.
+    #[serde(default)]
+    pub(crate) retired_deployers: Table<String, operators::RetiredDeployer>,
     /// How often all sessions of the console were ended. A session ends when this changes.
     #[serde(default)]
     pub sign_outs: u64,
@@ -133,6 +155,8 @@ pub enum ChangeError {
         "{name} was deleted, and policy `{policy}` still contains its name: change or delete that policy, or choose another name"
     )]
     Reserved { name: String, policy: Name },
+    #[error("{what} was set with authority over {level}, which its loosening needs too")]
+    SetAbove { what: String, level: Level },
     #[error("limit of {max} {what} reached")]
     Full { what: &'static str, max: usize },
     #[error(
@@ -164,40 +188,6 @@ impl Access {
             return Ok(Self::default());
         }
         serde_json::from_slice(bytes)
-    }
-
-    /// Adds the rows of another cluster's export, unless this state has them. API keys
-    /// are not added: they may have been revoked after the export.
-    pub fn adopt(&mut self, other: &Self) {
-        fn add<K: Ord + Clone, V: Clone + PartialEq>(own: &mut Table<K, V>, other: &Table<K, V>) {
-            for (key, row) in other.iter() {
-                own.add(key.clone(), row.clone());
-            }
-        }
-        self.adopt_former(other);
-        for name in other.deleted_operators.keys() {
-            if !self.operators.contains_key(name) {
-                self.deleted_operators.add(name.clone(), ());
-            }
-        }
-        for (name, row) in other.operators.iter() {
-            if !self.deleted_operators.contains_key(name) {
-                self.operators.add(name.clone(), row.clone());
-            }
-        }
-        add(&mut self.tenants, &other.tenants);
-        add(&mut self.policies, &other.policies);
-        add(&mut self.tokens, &other.tokens);
-        add(&mut self.agents, &other.agents);
-        add(&mut self.deployments, &other.deployments);
-        add(&mut self.secrets, &other.secrets);
-        add(&mut self.models, &other.models);
-        add(&mut self.tools, &other.tools);
-        add(&mut self.hooks, &other.hooks);
-        add(&mut self.databases, &other.databases);
-        add(&mut self.groups, &other.groups);
-        add(&mut self.classes, &other.classes);
-        self.adopt_tenant_keys(other);
     }
 
     /// The export.

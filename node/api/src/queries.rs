@@ -47,6 +47,8 @@ pub struct AgentsQuery {
     pub tenant: Option<String>,
     /// Only agents in this state: `running`, `starting`, `restarting`, `stopped`, `failed`, `suspended` or `frozen`.
     pub state: Option<String>,
+    /// Only agents whose current version this operator has deployed.
+    pub deployed_by: Option<String>,
     /// Maximum number of items on the page, 1 to 1,000; absent: 100.
     #[cfg_attr(test, param(minimum = 1, maximum = 1000))]
     pub limit: Option<usize>,
@@ -549,7 +551,7 @@ pub struct TracesQuery {
     pub agent: Option<String>,
     /// Only traces with a message of a conversation whose id begins with this text.
     pub conversation: Option<String>,
-    /// Only traces with a message that was `handled`, `answered`, `refused` or `dead-lettered`, or with an attempt that `failed`.
+    /// Only traces with a message that was `handled`, `answered`, `unread`, `refused` or `dead-lettered`, or with an attempt that `failed`.
     pub state: Option<String>,
     /// Only traces with a message that a rule has permitted whose name contains this text.
     pub rule: Option<String>,

@@ -118,10 +118,10 @@ The values of `event_type` in the [audit log](../operating/audit.md), and how lo
         .iter()
         .filter(|kind| !reserved.contains(kind))
     {
-        let kept = match kind.retention() {
-            Retention::Days90 => "90 days",
-            Retention::Year1 => "a year",
-            Retention::Kept => "with its segment",
+        let kept = match Retention::DEFAULT.days(kind.category()) {
+            _ if !kind.is_erased() => "with its segment".to_owned(),
+            365 => "a year".to_owned(),
+            days => format!("{days} days"),
         };
         writeln!(
             page,

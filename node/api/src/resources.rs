@@ -401,6 +401,7 @@ pub const API_KEY: Resource = Resource {
         wide("CREDENTIAL", "credential", Id),
         wide("CREATED", "created_at", Time),
         wide("BY", "created_by", Id),
+        wide("ENDS WITH", "ends_with", Text),
     ],
 };
 

@@ -27,16 +27,16 @@ mod runs;
 mod triggers;
 
 pub use access::{
-    AccessRevocation, ApiKey, CapabilityToken, ConsideredRule, EvaluatePolicies, Evaluated, Freeze,
-    NewAccessRevocation, NewApiKey, NewDeployerKey, NewFreeze, NewOperatorCertificate, Operator,
-    OperatorCertificate, OperatorSpec, Policy, PolicyApplied, PolicyDraft, PolicySpec,
-    ServiceToken, TeamSpec, Tenant, TenantSpec,
+    AccessRevocation, ApiKey, CapabilityToken, Consequences, ConsideredRule, EvaluatePolicies,
+    Evaluated, Freeze, NewAccessRevocation, NewApiKey, NewDeployerKey, NewFreeze,
+    NewOperatorCertificate, NewServiceToken, Operator, OperatorCertificate, OperatorSpec, Policy,
+    PolicyApplied, PolicyDraft, PolicySpec, ServiceToken, TeamSpec, Tenant, TenantSpec,
 };
 pub use agents::{
     Agent, AgentVersion, Canary, CanarySample, Card, Change, Classify, Deployed, Program, Rollback,
     Unpin,
 };
-pub use audit::{AuditCosignature, AuditHead, AuditLine, AuditProof};
+pub use audit::{AuditCosignature, AuditHead, AuditLine, AuditProof, AuditVerification};
 pub use authority::{
     Authority, AuthorityCertificate, NewRevocation, NewRotation, RevocationList,
     RevocationListTerms, RevocationReason, RevokedCertificate, RotationKind, TrustedRoots,
@@ -73,7 +73,8 @@ pub use remote::{
     Session, TerminateAll, Terminated,
 };
 pub use runs::{
-    Approval, ApprovalDecision, CancelRun, NewDecision, PromiseValue, Run, RunCancellation, RunStep,
+    Approval, ApprovalDecision, CancelRun, EarlierRefusal, NewDecision, PromiseValue, Run,
+    RunCancellation, RunStep,
 };
 pub use triggers::{Publication, Publish, Published, RefusedCopy, Schedule, Timer};
 

@@ -4,7 +4,9 @@
 //! back but would be written otherwise is refused, so that there is one line for each event. What the
 //! fields mean to others (OCSF, syslog) is `export`'s affair.
 
+mod details;
 mod kind;
+mod retention;
 mod text;
 
 use std::fmt;
@@ -12,7 +14,10 @@ use std::fmt;
 use caxton_capabilities::{Address, Reason};
 use serde::{Deserialize, Serialize};
 
-pub use kind::{Category, EventType, ParseEventTypeError, Retention};
+pub use details::{DETAILS_BYTES_MAX, Details};
+pub use kind::{Category, EventType, ParseEventTypeError};
+pub(crate) use retention::CATEGORIES;
+pub use retention::Retention;
 pub use text::{Text, TextError};
 
 /// The actor: a principal's name, often a SPIFFE ID.
@@ -33,7 +38,7 @@ pub const USER_AGENT_BYTES_MAX: usize = 160;
 pub const ID_BYTES_MAX: usize = 64;
 /// Principals on whose behalf the actor acted: more than a delegation may have.
 pub const CHAIN_MAX: usize = 16;
-/// Longest line. All fields at their bounds, each byte escaped, come to 14 KiB; this leaves room for the names of fields.
+/// Longest line. All fields at their bounds, each byte escaped, come to 15 KiB; this leaves room for the names of fields.
 pub const LINE_BYTES_MAX: usize = 16 << 10;
 
 /// Milliseconds since 1970 in UTC, shown as RFC 3339 with three decimals and `Z`.
@@ -179,6 +184,9 @@ pub struct Context {
     /// SHA-256 of the client certificate that was presented.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate_fingerprint: Option<Text<ID_BYTES_MAX>>,
+    /// The request that caused it, such as `PUT /api/v1/tenants/{tenant}`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub request: Option<Text<ACTION_BYTES_MAX>>,
 }
 
 /// At most [`CHAIN_MAX`] principals.
@@ -229,7 +237,7 @@ pub struct Event {
     pub severity: Severity,
     /// The principal that acted.
     pub actor: Text<ACTOR_BYTES_MAX>,
-    /// Did what.
+    /// Did what, as one verb.
     pub action: Text<ACTION_BYTES_MAX>,
     /// To what.
     pub resource: Text<RESOURCE_BYTES_MAX>,
@@ -237,6 +245,9 @@ pub struct Event {
     pub outcome: Outcome,
     /// The context of the event.
     pub context: Context,
+    /// The version that a deployment or rollback has put in force.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub details: Option<Box<Details>>,
 }
 
 /// The bytes are not the line of an event.
@@ -277,6 +288,7 @@ impl Event {
                 count: None,
             },
             context: Context::default(),
+            details: None,
         }
     }
 
@@ -292,6 +304,17 @@ impl Event {
     pub fn because(mut self, reason: impl Into<Option<Reason>>) -> Self {
         self.outcome.reason_code = reason.into();
         self
+    }
+
+    /// The verb, and the request that caused the event. Lines from before 0.3 have both in `action`.
+    #[must_use]
+    pub fn verb_and_request(&self) -> (&str, Option<&str>) {
+        let action = self.action.as_str();
+        match (&self.context.request, action.split_once(' ')) {
+            (Some(request), _) => (action, Some(request.as_str())),
+            (None, Some((verb, request))) if request.contains(" /") => (verb, Some(request)),
+            (None, _) => (action, None),
+        }
     }
 
     /// The actor whose denials this event counts among: for an entity its agent, because any sender can create more entities.

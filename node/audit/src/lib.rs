@@ -50,10 +50,11 @@ pub use base::Base;
 pub use checkpoint::{Checkpoint, CheckpointError, Origin, ParseOriginError, SignedCheckpoint};
 pub use cosigned::{Cosigned, KeepCosignatureError};
 pub use event::{
-    ACTION_BYTES_MAX, ACTOR_BYTES_MAX, CHAIN_MAX, Category, Chain, ChainTooLong, Context, Ending,
-    Event, EventType, ID_BYTES_MAX, LINE_BYTES_MAX, NAME_BYTES_MAX, Outcome, ParseEventTypeError,
-    REASON_BYTES_MAX, RESOURCE_BYTES_MAX, RULE_BYTES_MAX, ReadEventError, Retention, Severity,
-    Text, TextError, Timestamp, TimestampError, USER_AGENT_BYTES_MAX,
+    ACTION_BYTES_MAX, ACTOR_BYTES_MAX, CHAIN_MAX, Category, Chain, ChainTooLong, Context,
+    DETAILS_BYTES_MAX, Details, Ending, Event, EventType, ID_BYTES_MAX, LINE_BYTES_MAX,
+    NAME_BYTES_MAX, Outcome, ParseEventTypeError, REASON_BYTES_MAX, RESOURCE_BYTES_MAX,
+    RULE_BYTES_MAX, ReadEventError, Retention, Severity, Text, TextError, Timestamp,
+    TimestampError, USER_AGENT_BYTES_MAX,
 };
 pub use flood::{Flood, SOURCES_MAX};
 pub use key::{AuditKey, AuditKeyError, KeyKind, VerifierKey};

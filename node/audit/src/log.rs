@@ -37,7 +37,7 @@ pub(crate) use retention::{SEGMENT, Tally};
 
 use crate::{
     checkpoint::{Checkpoint, Origin, SignedCheckpoint},
-    event::Event,
+    event::{Event, Retention},
     key::{AuditKey, VerifierKey},
     merkle::{Frontier, HASH_BYTES, Hash, Prover, leaf_hash},
     segment::{as_u64, file_name, header},
@@ -69,7 +69,7 @@ pub struct Log {
     latest: SignedCheckpoint,
     segment_bytes: u64,
     poisoned: bool,
-    text_age_ms: Option<i64>,
+    retention: Retention,
     _lock: open::Lock,
 }
 

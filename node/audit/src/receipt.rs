@@ -77,7 +77,7 @@ pub fn scan(
         let Line::Text(line) = &record.line else {
             continue;
         };
-        if stamp(line).is_some_and(|(at_ms, _)| at_ms > until_ms) {
+        if stamp(line).is_some_and(|stamp| stamp.at_ms > until_ms) {
             break;
         }
         if std::str::from_utf8(line).is_ok_and(|text| text.contains(&digits))
@@ -100,7 +100,7 @@ pub fn retain_missing(
     lines: &mut BTreeSet<String>,
 ) -> Result<(), ReadLogError> {
     let times = lines.iter().filter_map(|line| stamp(line.as_bytes()));
-    let Some(oldest_ms) = times.map(|(at_ms, _)| at_ms).min() else {
+    let Some(oldest_ms) = times.map(|stamp| stamp.at_ms).min() else {
         return Ok(());
     };
     let from = segment_before(folder, size, oldest_ms.saturating_sub(DISORDER_MS))?;
@@ -126,7 +126,7 @@ fn segment_before(folder: &Path, size: u64, before_ms: i64) -> Result<u64, ReadL
         match Reader::open(folder, *first).and_then(|mut reader| reader.next(size)) {
             // An erased line has no time, and is older than each event of a run that still has its text.
             Ok(record) => record.is_some_and(|record| {
-                stamp(&record.line.to_bytes()).is_none_or(|(at_ms, _)| at_ms < before_ms)
+                stamp(&record.line.to_bytes()).is_none_or(|stamp| stamp.at_ms < before_ms)
             }),
             Err(error) => {
                 failure = Some(error);

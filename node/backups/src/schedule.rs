@@ -1,12 +1,14 @@
 //! The leader of the control group takes a backup when the last one is `backup.every` old.
 //!
+//! Between backups it looks whether the last one is still in the storage, and takes another at once if not.
+//!
 //! It writes each result into a row. So another leader continues the schedule, and each node with these settings reports the age
 //! of the last backup, also while a node without them leads.
 
 use std::{
     error::Error as _,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, Mutex, PoisonError},
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
@@ -26,8 +28,8 @@ use tokio::time::sleep;
 use crate::{draft, names::BackupName, storage::Storage};
 
 const ROW: &str = "backups/last";
-/// The longest sleep: the wall clock can jump, and the machine can be suspended.
-const SLEEP_MAX: Duration = Duration::from_secs(60);
+/// The longest sleep: the wall clock can jump, the machine can be suspended, and the backup can be deleted.
+const SLEEP_MAX: Duration = Duration::from_secs(20);
 /// The pause after a failure. It doubles with each further one, up to the last and to `backup.every`.
 const RETRY_FIRST: Duration = Duration::from_secs(5);
 const RETRY_MAX: Duration = Duration::from_secs(3_600);
@@ -39,6 +41,9 @@ struct Status {
     last: Option<Stored>,
     /// What has gone wrong in the last attempt.
     failure: Option<String>,
+    /// Why the storage could not be asked for that backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    unseen: Option<String>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -56,6 +61,8 @@ pub struct Schedule {
     to: String,
     storage: Storage,
     data: PathBuf,
+    /// When this node last found the last backup in the storage.
+    seen: Mutex<Option<SystemTime>>,
 }
 
 impl Schedule {
@@ -79,6 +86,7 @@ impl Schedule {
             to: location.to_string(),
             storage: Storage::open(config, location).map_err(|error| error.to_string())?,
             data: data.to_owned(),
+            seen: Mutex::default(),
         };
         schedule.passphrase()?;
         Ok(Some(schedule))
@@ -116,7 +124,17 @@ impl Backups {
     /// The state for the health check and the metrics of a node that has run since `started`.
     #[must_use]
     pub fn facts(&self, started: SystemTime) -> BackupFacts {
-        let Status { last, failure } = self.status();
+        let Status {
+            last,
+            failure,
+            unseen,
+        } = self.status();
+        let is_leader = matches!(*self.control.role().borrow(), Role::Leader { .. });
+        let seen = *self
+            .schedule
+            .seen
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         BackupFacts {
             taken: (last.as_ref())
                 .and_then(|last| UNIX_EPOCH.checked_add(Duration::from_millis(last.taken_ms))),
@@ -126,7 +144,8 @@ impl Backups {
                 .unwrap_or_default(),
             every: self.schedule.settings.every,
             started,
-            failure,
+            seen: seen.filter(|_| is_leader),
+            failure: failure.or(unseen),
         }
     }
 
@@ -154,7 +173,9 @@ impl Backups {
         {
             let wait = self.until_due();
             if !wait.is_zero() {
-                sleep(wait.min(SLEEP_MAX)).await;
+                if self.look().await {
+                    sleep(self.until_due().min(SLEEP_MAX)).await;
+                }
             } else if self.attempt().await {
                 pause = RETRY_FIRST;
             } else {
@@ -162,6 +183,57 @@ impl Backups {
                 pause = (2 * pause).min(RETRY_MAX);
             }
         }
+    }
+
+    /// Looks for the last backup in the storage. Returns `false` once it is recorded as gone, so that the next is due.
+    async fn look(&self) -> bool {
+        let mut status = self.status();
+        let Some(Stored {
+            to, name, bytes, ..
+        }) = status.last.clone()
+        else {
+            return true;
+        };
+        let found = self.schedule.storage.has(&name, bytes).await;
+        let unseen = (found.as_ref().err()).map(|error| format!("cannot list `{to}`: {error}"));
+        if matches!(found, Ok(false)) {
+            tracing::warn!(
+                to,
+                name,
+                "the last backup is gone or cut short; the node takes another"
+            );
+            let failure = Some(format!("`{to}/{name}` is gone or cut short"));
+            return !self
+                .commit(&Status {
+                    failure,
+                    ..Status::default()
+                })
+                .await;
+        }
+        if found.is_ok() {
+            *self
+                .schedule
+                .seen
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner) = Some(self.environment.now());
+        }
+        if unseen.is_some() != status.unseen.is_some() {
+            status.unseen = unseen;
+            self.commit(&status).await;
+        }
+        true
+    }
+
+    async fn commit(&self, status: &Status) -> bool {
+        let change = Change {
+            conditions: Vec::new(),
+            writes: vec![(ROW.to_owned(), serde_json::to_vec(status).ok())],
+        };
+        let committed = self.control.commit_here(change).await;
+        if let Err(error) = &committed {
+            tracing::warn!(%error, "cannot record the result of the scheduled backup");
+        }
+        committed.is_ok()
     }
 
     /// Returns whether a complete backup was stored and recorded.
@@ -174,22 +246,15 @@ impl Backups {
                 reason,
                 "the scheduled backup has failed"
             );
-            self.record(EventType::ResourceCreated, "", Ending::Failure, reason);
+            self.record(EventType::AdminCreated, "", Ending::Failure, reason);
         }
         let is_stored = stored.is_some();
         let status = Status {
             last: stored.or_else(|| self.status().last),
             failure,
+            unseen: None,
         };
-        let change = Change {
-            conditions: Vec::new(),
-            writes: vec![(ROW.to_owned(), serde_json::to_vec(&status).ok())],
-        };
-        let committed = self.control.commit_here(change).await;
-        if let Err(error) = &committed {
-            tracing::warn!(%error, "cannot record the result of the scheduled backup");
-        }
-        is_stored && committed.is_ok()
+        self.commit(&status).await && is_stored
     }
 
     /// Sets `stored` once a complete backup is stored, also if older ones cannot be deleted.
@@ -199,6 +264,7 @@ impl Backups {
             to,
             storage,
             data,
+            ..
         } = &self.schedule;
         // First, so that an outage of the storage costs the cluster no work.
         let earlier = storage.list().await;
@@ -238,7 +304,7 @@ impl Backups {
             }
         );
         self.record(
-            EventType::ResourceCreated,
+            EventType::AdminCreated,
             &name.to_string(),
             Ending::Success,
             &details,
@@ -253,7 +319,7 @@ impl Backups {
             let deleted = storage.delete(&expired).await;
             deleted.map_err(|error| format!("cannot delete `{to}/{expired}`: {error}"))?;
             self.record(
-                EventType::ResourceDeleted,
+                EventType::AdminDeleted,
                 &expired.to_string(),
                 Ending::Success,
                 to,

@@ -133,6 +133,21 @@ impl Storage {
             .collect())
     }
 
+    /// Whether a backup is there. An object cannot lose a part of its `bytes`, but a file can.
+    pub(crate) async fn has(&self, name: &str, bytes: u64) -> Result<bool, StorageError> {
+        let is_listed = (self.list().await?.iter()).any(|listed| listed.to_string() == name);
+        match self {
+            Self::Folder(folder) if is_listed => {
+                let file = folder.join(name);
+                Ok(in_folder(FOLDER_TIMEOUT, move || fs::metadata(file))
+                    .await?
+                    .len()
+                    == bytes)
+            }
+            _ => Ok(is_listed),
+        }
+    }
+
     pub(crate) async fn store(&self, name: &BackupName, file: File) -> Result<(), StorageError> {
         match self {
             Self::Folder(folder) => {

@@ -115,7 +115,9 @@ impl CaFolder {
         after: &BTreeSet<String>,
     ) -> BTreeSet<String> {
         let added = after.difference(before);
-        added.filter_map(|serial| self.owner_of(serial)).collect()
+        added
+            .filter_map(|serial| self.owner_of(serial, caxton_pki::Role::Node))
+            .collect()
     }
 
     /// Merges the revocations in a bundle that this authority signed after the backup. Returns the members whose

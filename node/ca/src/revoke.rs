@@ -101,6 +101,7 @@ impl CaFolder {
                     id: target.id,
                     reason: word.to_owned(),
                     outcome: outcome.to_owned(),
+                    consequences: caxton_api::types::Consequences::default(),
                 });
             }
             Ok(results)

@@ -130,13 +130,13 @@ impl CaFolder {
         }
     }
 
-    /// The member whose certificate has this serial number; none for an operator's, who may have the same name.
-    pub fn owner_of(&self, serial: &str) -> Option<String> {
+    /// The member or the operator whose certificate has this serial number. One of each may have the same name.
+    pub fn owner_of(&self, serial: &str, role: Role) -> Option<String> {
         let wanted = serial.parse::<Serial>().ok()?.to_string();
         let mut noted = self.state.issued.iter();
         let noted = noted.find(|noted| noted.serial == wanted)?;
         let id: SpiffeId = noted.id.parse().ok()?;
-        (id.role() == Role::Node).then(|| id.name().to_owned())
+        (id.role() == role).then(|| id.name().to_owned())
     }
 
     /// Whether an older authority is trusted beside the newest one.

@@ -275,6 +275,7 @@ impl MemberCa {
         let mut ticks = tokio::time::interval(MAINTAIN_EVERY);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let (mut logged, mut required): (Option<String>, _) = (None, Vec::new());
+        let (mut job, mut backlog) = (None, 0);
         loop {
             ticks.tick().await;
             let CaPlacement {
@@ -291,9 +292,21 @@ impl MemberCa {
                 }
                 control.note_provider(keys.providers.have_required());
             }
-            let Some(ca) = self.ca() else { continue };
+            let Some(ca) = self.ca() else {
+                job = None;
+                continue;
+            };
+            let job = job.get_or_insert_with(|| self.placement.environment.job("rotation-ca"));
+            let done = ca.maintain().await;
+            if let Ok(behind) = done {
+                backlog = behind as u64;
+                job.succeed(backlog);
+            }
             // Another node may lead since.
-            let error = ca.maintain().await.err().filter(|_| ca.is_open());
+            let error = done.err().filter(|_| ca.is_open());
+            if error.is_some() {
+                job.fail("its keys or revocation lists cannot be renewed", backlog);
+            }
             let error = error.map(|error| error.to_string());
             if error.is_some() && error != logged {
                 tracing::error!(error, "certificate authority maintenance failed");

@@ -7,6 +7,7 @@
 //! secrets ...... whether this node can use the secrets of tenants
 //! tools ........ descriptions of tools that wait for approval
 //! encryption ... encryption at rest: what is not encrypted yet, and the rotation of its key
+//! jobs ......... exports and rotations in the background
 //! protections .. whether all members encrypt and isolate as this one does
 //! facts ........ the observed state of the running node, which the management API collects
 //! validity ..... what expires: certificates, revocation lists, policies, keys
@@ -25,6 +26,7 @@ pub mod connections;
 mod disk;
 pub use disk::DiskUsage;
 mod encryption;
+pub mod jobs;
 mod protections;
 pub use protections::{Protection, Protections};
 mod providers;
@@ -32,11 +34,13 @@ mod secrets;
 pub use secrets::SecretCounts;
 pub mod facts;
 mod validity;
+mod words;
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 pub use facts::{Facts, ca_files};
 pub use validity::{Kind, Validity};
+use words::{ago, bytes, date, span};
 
 /// Elections take less time, also while a node starts.
 const ELECTION_MAX: Duration = Duration::from_secs(15);
@@ -170,7 +174,7 @@ impl ControlGroup {
 
 /// Runs all checks, always in the same order.
 pub fn judge(facts: &Facts) -> Vec<Check> {
-    let mut checks = vec![lifecycle(facts.phase), store(facts.is_store_writable)];
+    let mut checks = vec![lifecycle(facts.phase), store(facts)];
     checks.extend(
         facts
             .disk
@@ -185,10 +189,11 @@ pub fn judge(facts: &Facts) -> Vec<Check> {
             .as_ref()
             .map(|backups| backups::check(backups, facts.now)),
     );
-    checks.extend(facts.mirror.as_ref().map(mirror::check));
+    checks.extend((facts.mirror.as_ref()).map(|mirror| mirror::check(mirror, facts.now)));
     checks.extend(secrets::check_tools(facts.changed_tools));
     checks.extend(protections::workers(facts));
     checks.push(disk::check_audit_log(facts));
+    checks.extend(jobs::checks(facts));
     checks.extend(Kind::ALL.iter().filter_map(|kind| {
         let own = facts.validities.iter().filter(|one| one.kind == *kind);
         kind.check(&own.collect::<Vec<_>>(), facts.now)
@@ -221,8 +226,14 @@ fn lifecycle(phase: Phase) -> Check {
     }
 }
 
-fn store(is_writable: bool) -> Check {
-    if is_writable {
+fn store(facts: &Facts) -> Check {
+    if !facts.is_store_in_place {
+        Check::fail(
+            "store",
+            "the store's file is no longer in the data folder: what the node writes is lost when it stops",
+            "mount the disk or move the file back; if it was deleted, run caxton backup before you stop the node",
+        )
+    } else if facts.is_store_writable {
         Check::pass("store", "the store accepts writes")
     } else {
         Check::fail(
@@ -445,36 +456,6 @@ fn tenant_storage(tenants: &[(caxton_capabilities::TenantId, Fill)]) -> Option<C
              or replay or purge its dead letters"
         ),
     ))
-}
-
-/// A size in a readable unit: `1.5 GiB`.
-fn bytes(count: u64) -> String {
-    const UNITS: [&str; 4] = ["TiB", "GiB", "MiB", "KiB"];
-    for (place, unit) in UNITS.iter().enumerate() {
-        let one = 1_u64 << (10 * (UNITS.len() - place));
-        if count >= one {
-            let tenths = u128::from(count) * 10 / u128::from(one);
-            return format!("{}.{} {unit}", tenths / 10, tenths % 10);
-        }
-    }
-    format!("{count} B")
-}
-
-/// A duration in its largest unit: `17 days`.
-fn span(time: Duration) -> String {
-    const UNITS: [(u64, &str); 3] = [(86_400, "day"), (3_600, "hour"), (60, "minute")];
-    let seconds = time.as_secs();
-    let unit = UNITS.iter().find(|(unit, _)| seconds >= 2 * unit);
-    let (unit, word) = unit.copied().unwrap_or((1, "second"));
-    let count = seconds / unit;
-    let plural = if count == 1 { "" } else { "s" };
-    format!("{count} {word}{plural}")
-}
-
-/// RFC 3339 in UTC, to the second.
-fn date(time: SystemTime) -> String {
-    let time = jiff::Timestamp::try_from(time).unwrap_or_default();
-    format!("{time:.0}")
 }
 
 #[cfg(test)]

@@ -166,6 +166,15 @@ impl Roster {
             .is_some_and(|row| row.removed_ms.is_none())
     }
 
+    /// The members that have joined with this token.
+    pub fn joined_with(&self, token: &str) -> impl Iterator<Item = &String> {
+        let members = self
+            .names
+            .iter()
+            .filter(|(_, row)| row.removed_ms.is_none());
+        members.filter_map(move |(name, row)| (row.token.as_deref() == Some(token)).then_some(name))
+    }
+
     /// Removes a member. Returns false if there is none with this name.
     pub(crate) fn remove(&mut self, now_ms: u64, name: &str, why: Departure) -> bool {
         // SECURITY: not before any existing token, even if the clock was set back since its creation.

@@ -40,7 +40,7 @@ pub(crate) async fn placement(data: &Path) -> CaPlacement {
     let store = Store::open(data, Options::default(), environment.clone()).unwrap();
     let owner = Owner {
         id: ID,
-        retention_days: None,
+        retention: caxton_audit::Retention::DEFAULT,
     };
     let held = files::read_state(data, environment.now()).unwrap().unwrap();
     CaPlacement {

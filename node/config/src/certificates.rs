@@ -52,7 +52,7 @@ pub fn named_certificates(config: &Config) -> Vec<NamedCertificate<'_>> {
     for (key, path) in named {
         let Some(path) = path else { continue };
         let text = text::decode(&fs::read(path).unwrap_or_default());
-        let all = text.map(|text| pem::decode_certificates(&text).unwrap_or_default());
+        let all = text.map(|text| pem::certificates_among(&text));
         let all = all.unwrap_or_default();
         let parsed = all
             .iter()

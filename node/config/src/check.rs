@@ -27,10 +27,10 @@ use super::{
     remote::RemoteListen,
     resolve::{Origin, Resolver, Summary},
     sections::{
-        Agents, Alerts, ApiSettings, AuditExport, AuditSettings, Backup, Cluster, Compile, Console,
-        Egress, Encryption, ExportForm, Isolation, JwtSettings, LimitSettings, Log, MeshSettings,
-        MessageAudit, Messages, Metrics, Mirror, Mode, NodeSettings, Oidc, Remote, SecretSettings,
-        Security, Store, TlsSettings, Top, Trace, UserSettings, Workers,
+        Agents, Alerts, ApiSettings, AuditExport, AuditRetention, AuditSettings, Backup, Cluster,
+        Compile, Console, Egress, Encryption, ExportForm, Isolation, JwtSettings, LimitSettings,
+        Log, MeshSettings, MessageAudit, Messages, Metrics, Mirror, Mode, NodeSettings, Oidc,
+        Remote, SecretSettings, Security, Store, TlsSettings, Top, Trace, UserSettings, Workers,
     },
     users::{Origins, Users, users_of},
 };
@@ -109,12 +109,16 @@ pub struct Config {
     pub audit_messages: MessageAudit,
     /// Days for which the audit log keeps the text of its events. `None`: depends on the type of event.
     pub audit_retention_days: Option<u32>,
+    /// The same for single categories.
+    pub audit_retention: AuditRetention,
     /// The size of the audit log at which messages are refused. `None`: half of its disk.
     pub audit_bytes_max: Option<u64>,
     /// Receivers of the audit log.
     pub audit_export: Vec<Export>,
     /// Metrics for monitoring.
     pub metrics: Metrics,
+    /// What is accepted, but works only if the operator does something more.
+    pub warnings: Vec<String>,
     /// A summary that is logged and audited instead of the values.
     pub summary: Summary,
 }
@@ -272,6 +276,7 @@ pub(super) fn check(from: &mut Resolver<'_>) -> Option<Config> {
     let workers = Workers::read(from);
     let trace = Trace::read(from);
     let audit = AuditSettings::read(from);
+    let audit_retention = AuditRetention::read(from);
     let audit_export = AuditExport::read(from);
     let metrics = Metrics::read(from);
     let alerts = Alerts::read(from);
@@ -311,8 +316,8 @@ pub(super) fn check(from: &mut Resolver<'_>) -> Option<Config> {
         check_security(from, security);
     }
     let audit_export = audit_export.map(|export| check_export(from, export));
-    let has_receiver = from.is_given("audit.export.address");
-    documented::check(from, jwt.as_ref().and_then(Option::as_ref), has_receiver);
+    let warnings = Vec::from_iter(documented::check_forwarding(from));
+    documented::check_methods(from, jwt.as_ref().and_then(Option::as_ref));
     let node = node.and_then(|node| check_node(from, node));
     let rates = (node.as_ref().zip(rates)).map(|(node, rates)| limits_of(from, node.mode, rates));
     let config = Config {
@@ -351,7 +356,9 @@ pub(super) fn check(from: &mut Resolver<'_>) -> Option<Config> {
         audit_messages: audit.as_ref()?.messages,
         audit_bytes_max: audit.as_ref()?.bytes_max,
         audit_retention_days: audit?.retention_days,
+        audit_retention: audit_retention?,
         audit_export: audit_export?,
+        warnings,
         metrics: metrics?,
         summary: from.summary(),
     };

@@ -193,13 +193,19 @@ fn per_minute(text: &str) -> Option<u64> {
     }
 }
 
-/// What must hold between documented settings and others.
-pub(super) fn check(from: &mut Resolver<'_>, jwt: Option<&Jwt>, has_receiver: bool) {
+/// Checks that `forward_to_siem` fits the export. Returns the warning for an export that needs a collector.
+pub(super) fn check_forwarding(from: &mut Resolver<'_>) -> Option<String> {
+    let has_receiver = from.is_given("audit.export.address");
     match (from.text(FORWARD).as_deref(), has_receiver) {
+        (Some("true"), false) if from.is_given("audit.export.file") => {
+            return Some(format!(
+                "`{FORWARD}` has no receiver, so the node only appends its events to `log_path`: let the SIEM's collector read that file, or set `audit.export.address`"
+            ));
+        }
         (Some("true"), false) => from.contradiction(
             &[FORWARD],
             format!("`{FORWARD}` has no receiver"),
-            "set a syslog receiver with TLS: `audit.export.address: HOST:PORT` and `audit.export.ca`",
+            "set a syslog receiver with TLS: `audit.export.address: HOST:PORT` and `audit.export.ca`; or a file for a collector: `log_path`",
         ),
         (Some("false"), true) => from.contradiction(
             &[FORWARD],
@@ -212,6 +218,11 @@ pub(super) fn check(from: &mut Resolver<'_>, jwt: Option<&Jwt>, has_receiver: bo
             from.contradiction(&[FORWARD], message, "write `true` or `false`");
         }
     }
+    None
+}
+
+/// Checks that the documented methods of authentication fit the issuer of JSON Web Tokens.
+pub(super) fn check_methods(from: &mut Resolver<'_>, jwt: Option<&Jwt>) {
     let Some(methods) = from.text(METHODS) else {
         return;
     };

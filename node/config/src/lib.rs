@@ -102,10 +102,10 @@ pub use remote::RemoteListen;
 pub use resolve::{Origin, Setting, Summary};
 pub use secret::Secret;
 pub use sections::{
-    Agents, AgentsMax, Alerts, Backup, Cluster, Compile, Console, Egress, Encryption, ExportForm,
-    GoogleKmsSettings, Isolation, KeyProvider, Log, LogFormat, LogLevel, LongReactionPriority,
-    MessageAudit, Messages, Metrics, Mirror, Mode, Oidc, Pkcs11Settings, ProtectionLevel, Remote,
-    SecretSettings, Security, Store, Trace, Workers,
+    Agents, AgentsMax, Alerts, AuditRetention, Backup, Cluster, Compile, Console, Egress,
+    Encryption, ExportForm, GoogleKmsSettings, Isolation, KeyProvider, Log, LogFormat, LogLevel,
+    LongReactionPriority, MessageAudit, Messages, Metrics, Mirror, Mode, Oidc, Pkcs11Settings,
+    ProtectionLevel, Remote, SecretSettings, Security, Store, Trace, Workers,
 };
 pub use users::{Origins, Users};
 

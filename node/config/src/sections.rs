@@ -139,6 +139,7 @@ pub(super) fn keys() -> impl Iterator<Item = &'static str> {
         Workers::KEYS,
         Trace::KEYS,
         AuditSettings::KEYS,
+        AuditRetention::KEYS,
         AuditExport::KEYS,
         Metrics::KEYS,
         Alerts::KEYS,

@@ -47,8 +47,21 @@
 
   function watchSections(control) {
     const [status, button] = control.children;
-    let stale;
+    const outdated = find("#outdated");
+    let stale, ageing;
+    let shownAt = Date.now();
+    const showAge = () => {
+      const seconds = Math.round((Date.now() - shownAt) / 1000);
+      const age = seconds < 120 ? `${seconds} s` : `${Math.round(seconds / 60)} minutes`;
+      outdated.firstElementChild.textContent = `${age} ago, at ${new Date(shownAt).toISOString().slice(11, 19)}`;
+    };
     const report = (text, isCurrent) => {
+      outdated.hidden = isCurrent;
+      clearInterval(ageing);
+      if (!isCurrent) {
+        showAge();
+        ageing = setInterval(showAge, 1000);
+      }
       if (status.textContent !== text) status.textContent = text;
       document.body.classList.toggle("stale", !isCurrent);
       clearTimeout(stale);
@@ -58,12 +71,13 @@
     button.addEventListener("click", () => {
       isPaused = !isPaused;
       button.textContent = isPaused ? "Resume" : "Pause";
-      report(isPaused ? "Paused" : "Live", true);
+      if (outdated.hidden) report(isPaused ? "Paused" : "Live", true);
       streams.forEach((sync) => sync());
     });
     const shown = new Map();
     watch(location.pathname + location.search, {
-      open: () => report("Live", true),
+      // A page that is out of date stays so until its sections arrive.
+      open: () => outdated.hidden && report("Live", true),
       error: () => report("Out of date: the node cannot be reached", false),
       trouble: (detail) => report(`Out of date: ${detail}`, false),
       sections: async (sections) => {
@@ -81,6 +95,7 @@
         }
         if (find("#problems-title")?.textContent !== problems) announce(find("#problems-title").textContent);
         document.dispatchEvent(new Event("redraw"));
+        shownAt = Date.now();
         report(isPaused ? "Paused" : "Live", true);
       },
     });

@@ -48,7 +48,7 @@
       const { size, root } = await open(head);
       if (size !== BigInt(head.size) || root !== head.root) throw new Error("the table differs from a signed head");
     }
-    return `each key has signed its head (${heads.length} in all)`;
+    return `each key has signed its head (${heads.length} in all). The table says how many stored events each node has compared with it, and when`;
   }
 
   document.querySelectorAll("[data-proof]").forEach(async (element) => {

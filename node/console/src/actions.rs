@@ -1,226 +1,86 @@
 //! Changes from the console. A button leads to a page with the API's dry run and the equivalent command; only the form on that
-//! page changes anything.
+//! page changes anything, and only once.
 
-use axum::response::{IntoResponse as _, Redirect, Response};
+mod plan;
+
+use std::sync::Arc;
+
+use axum::{
+    body::Bytes,
+    response::{IntoResponse as _, Redirect, Response},
+};
 use caxton_api::{
     codes,
     paths::{self, fill},
-    types::{Agent, Approval, DryRun},
+    types::{Agent, Approval, DryRun, Reason},
 };
-use http::Method;
-use serde_json::{Value, json};
+use futures_util::{
+    FutureExt as _,
+    future::{BoxFuture, Shared},
+};
+use serde_json::Value;
 
+use self::plan::{Given, Plan, plan};
 use crate::{
-    format::{self, quoted},
+    format,
     request::url,
     screens,
-    sessions::locked,
-    view::{Block, Cell, Field, Form, Page, Section, Tone, agent_page},
-    visit::{Fetched, Visit, parse, trouble},
+    sessions::{hash, locked, token},
+    view::{Block, Cell, Field, Form, Page, Section, Tone},
+    visit::{Api, Fetched, Visit, parse, trouble},
 };
 
-/// The request of an action.
+/// How long a form that is submitted again gets the response to its first submission.
+const REPEAT_MS: u64 = 60_000;
+/// Such forms of one session.
+const SUBMITTED_MAX: usize = 16;
+
+/// A form that was submitted, and the API's response to it.
 #[derive(Debug)]
-struct Plan {
-    title: String,
-    /// The words after `caxton`.
-    command: String,
-    method: Method,
-    path: String,
-    /// Has a `reason` if the operator may give one.
-    body: Value,
-    /// The page that follows.
-    back: String,
+pub(crate) struct Submitted {
+    /// A hash of its id and its request.
+    key: String,
+    at_ms: u64,
+    response: Shared<BoxFuture<'static, Fetched<Bytes>>>,
 }
 
-fn plan(name: &str, target: &str, reason: &str) -> Fetched<Plan> {
-    let entity = target.splitn(3, '/').nth(2);
-    // SECURITY: another action, or an empty id, would reach the whole agent. The name of an actor has more parts too.
-    if entity.is_some_and(|id| {
-        id.is_empty() || !["revoke-agent", "reinstate-agent", "restart"].contains(&name)
-    }) {
-        return Err(trouble(
-            codes::INVALID_VALUE,
-            "this action does not take this entity",
-        ));
-    }
-    // An id can contain `@`.
-    let (subject, version) = target
-        .split_once('@')
-        .filter(|_| entity.is_none())
-        .unwrap_or((target, ""));
-    let (parts, word) = (Vec::from_iter(subject.split('/').take(2)), quoted(subject));
-    let post = |title: &str, command: &str, path: &str, back: &str| Plan {
-        title: title.replace("{}", subject),
-        command: command.replace("{}", &word),
-        method: Method::POST,
-        path: if path.matches('{').count() == 2 {
-            fill(path, &parts)
-        } else {
-            fill(path, &[subject])
-        },
-        body: Value::Null,
-        back: fill(&format!("/console/{back}"), &parts),
-    };
-    let delete = |title, command, path, back| Plan {
-        method: Method::DELETE,
-        ..post(title, command, path, back)
-    };
-    let with_reason = |plan: Plan| Plan {
-        body: json!({ "reason": reason }),
-        ..plan
-    };
-    let revoke = |kind: &str, back| Plan {
-        body: json!({ kind: subject, "reason": reason }),
-        ..post(
-            &format!("Revoke {kind} {{}}"),
-            &format!("revoke {kind} {{}}"),
-            paths::ACCESS_REVOCATIONS,
-            back,
-        )
-    };
-    // The target is `APPROVAL@DIGEST`. The API refuses an empty digest.
-    let decide = |title, command, path| Plan {
-        body: json!({ "reason": reason, "digest": version }),
-        ..post(title, command, path, "approvals/{}")
-    };
-    let agent = "agents/{}/{}";
-    let back_to_subject = |plan: Plan| Plan {
-        back: agent_page(subject).unwrap_or(plan.back),
-        ..plan
-    };
-    Ok(match name {
-        "start" => post("Start {}", "agent start {}", paths::AGENT_START, agent),
-        "stop" => post("Stop {}", "agent stop {}", paths::AGENT_STOP, agent),
-        "rollback" | "abort-canary" => {
-            let version: u64 = version
-                .parse()
-                .map_err(|_other| trouble(codes::INVALID_VALUE, "the version is not a number"))?;
-            let title = match name {
-                "rollback" => format!("Roll {{}} back to version {version}"),
-                _ => "Abort the canary of {}".to_owned(),
-            };
-            let command = format!("agent rollback {{}} --to {version}");
-            Plan {
-                body: json!({ "version": version }),
-                ..post(&title, &command, paths::AGENT_ROLLBACK, agent)
+/// The dry run of an action, with the confirmations that a rollback needs and the notes that explain them.
+async fn try_out(
+    visit: &Visit,
+    name: &str,
+    target: &str,
+) -> Fetched<(Plan, Given<'static>, Vec<Block>, Fetched<DryRun>)> {
+    let (mut given, mut notes) = (Given::default(), Vec::new());
+    loop {
+        let plan = plan(name, target, given)?;
+        let path = url(&plan.path, &[("dry_run", "true")]);
+        let tried = visit
+            .api()
+            .send(plan.method.clone(), &path, &plan.body)
+            .await;
+        let refusal = tried
+            .as_ref()
+            .err()
+            .filter(|_| plan.body.get("grant").is_some());
+        let note = match refusal.map(|refusal| (refusal.reason, refusal)) {
+            Some((Some(Reason::NeedsGrant), refusal)) if !given.grant => {
+                given.grant = true;
+                let added = refusal.findings.join("\n");
+                format!(
+                    "This version may do more than the current one. By confirming, you grant it:\n{added}"
+                )
             }
-        }
-        "revoke-agent" => back_to_subject(revoke("agent", agent)),
-        "reinstate-agent" => {
-            let plan = post(
-                "Reinstate {}",
-                "agent reinstate {}",
-                paths::AGENT_REINSTATE,
-                agent,
-            );
-            back_to_subject(Plan {
-                path: url(&plan.path, &[("entity", entity.unwrap_or_default())]),
-                ..plan
-            })
-        }
-        "replay" => post(
-            "Replay {}",
-            "message dead-letters replay {}",
-            paths::DEAD_LETTER_REPLAY,
-            "dead-letters",
-        ),
-        "cancel-run" => with_reason(post(
-            "Cancel run {}",
-            "run cancel {}",
-            paths::RUN_CANCEL,
-            "runs/{}",
-        )),
-        "end-run" => Plan {
-            body: json!({ "reason": reason, "force": true }),
-            ..post(
-                "End run {} at once",
-                "run cancel {} --force",
-                paths::RUN_CANCEL,
-                "runs/{}",
-            )
-        },
-        "approve" => decide("Approve {}", "approval approve {}", paths::APPROVAL_APPROVE),
-        "refuse" => decide("Refuse {}", "approval refuse {}", paths::APPROVAL_REFUSE),
-        "restart" => post(
-            "Restart {}",
-            "node actors restart {}",
-            paths::ACTOR_RESTART,
-            "cluster",
-        ),
-        "drain" => post(
-            "Drain {}",
-            "cluster drain {}",
-            paths::NODE_DRAIN,
-            "nodes/{}",
-        ),
-        "undrain" => delete(
-            "End the drain of {}",
-            "cluster drain {} --undo",
-            paths::NODE_DRAIN,
-            "nodes/{}",
-        ),
-        "freeze" => with_reason(post(
-            "Freeze all programs",
-            "agent freeze --all",
-            paths::FREEZE,
-            "emergency",
-        )),
-        "unfreeze" => delete(
-            "Unfreeze all programs",
-            "agent unfreeze",
-            paths::FREEZE,
-            "emergency",
-        ),
-        "block" => post(
-            "Block tenant {}",
-            "tenant block {}",
-            paths::TENANT_BLOCK,
-            "emergency",
-        ),
-        "unblock" => delete(
-            "Unblock tenant {}",
-            "tenant block {} --undo",
-            paths::TENANT_BLOCK,
-            "emergency",
-        ),
-        "revoke-key" => revoke("key", "credentials"),
-        "revoke-operator" => revoke("operator", "credentials"),
-        "reinstate-operator" => post(
-            "Reinstate {}",
-            "operator reinstate {}",
-            paths::OPERATOR_REINSTATE,
-            "credentials",
-        ),
-        "unlock" => delete(
-            "Unlock the password of {}",
-            "operator password {} --unlock",
-            paths::OPERATOR_PASSWORD_LOCK,
-            "credentials",
-        ),
-        "terminate" => with_reason(post(
-            "Terminate session {}",
-            "session terminate {}",
-            paths::SESSION_TERMINATE,
-            "sessions",
-        )),
-        "terminate-all" => with_reason(post(
-            "Terminate all remote sessions",
-            "session terminate-all",
-            paths::SESSIONS_TERMINATE_ALL,
-            "sessions",
-        )),
-        "rotate" => Plan {
-            body: json!({ "kind": "intermediate" }),
-            ..post(
-                "Rotate the intermediate authority",
-                "security rotate-intermediate",
-                paths::ROTATIONS,
-                "trust",
-            )
-        },
-        _ => return Err(screens::unknown()),
-    })
+            Some((Some(Reason::NeedsForce), refusal)) if !given.force => {
+                given.force = true;
+                format!(
+                    "By confirming, you override this refusal: {}",
+                    refusal.detail
+                )
+            }
+            _ => return Ok((plan, given, notes, tried.and_then(|bytes| parse(&bytes)))),
+        };
+        notes.push(Block::Note(Tone::Bad, note));
+    }
 }
 
 /// The page that asks for a confirmation.
@@ -234,16 +94,7 @@ pub(crate) async fn confirmation(visit: &Visit, name: &str) -> Fetched<Page> {
         sections.push(screens::runs::held_call(&approval));
         target = format!("{}@{}", approval.id, approval.digest);
     }
-    let plan = plan(name, &target, "")?;
-    let tried = visit
-        .api()
-        .send(
-            plan.method.clone(),
-            &url(&plan.path, &[("dry_run", "true")]),
-            &plan.body,
-        )
-        .await;
-    let tried = tried.and_then(|bytes| parse::<DryRun>(&bytes));
+    let (plan, given, notes, tried) = try_out(visit, name, &target).await?;
     let is_refused = tried
         .as_ref()
         .is_err_and(|trouble| trouble.status < 500 && trouble.status != 429);
@@ -261,12 +112,30 @@ pub(crate) async fn confirmation(visit: &Visit, name: &str) -> Fetched<Page> {
         },
     );
     if !is_refused {
-        let mut fields = vec![Field::hidden("target", &target)];
-        fields.extend(
-            plan.body
-                .get("reason")
-                .map(|_| Field::text("reason", "Reason, for the audit log", "", "")),
-        );
+        section.blocks.extend(notes);
+        let mut fields = vec![
+            Field::hidden("target", &target),
+            Field::hidden("form", &token()),
+        ];
+        for (name, _) in [("grant", given.grant), ("force", given.force)]
+            .iter()
+            .filter(|(_, is_set)| *is_set)
+        {
+            fields.push(Field::hidden(name, "true"));
+        }
+        for (name, label) in [
+            ("reason", "Reason, an internal note for the audit log"),
+            (
+                "message",
+                "Message, which the program and the sender receive",
+            ),
+        ] {
+            fields.extend(
+                plan.body
+                    .get(name)
+                    .map(|_| Field::text(name, label, "", "")),
+            );
+        }
         section = section.with(Form::post(
             &fill("/console/actions/{}", &[name]),
             &plan.title,
@@ -282,18 +151,61 @@ pub(crate) async fn confirmation(visit: &Visit, name: &str) -> Fetched<Page> {
     Ok(Page::new("", format!("{}?", plan.title), sections))
 }
 
+/// Sends the request of a form, or joins the one that an earlier submission of it has sent.
+async fn submit(visit: &Visit, name: &str, plan: &Plan) -> Fetched<Bytes> {
+    let (form, now_ms) = (visit.fields.get("form"), visit.node.now_ms());
+    let key = hash(&format!(
+        "{form} {} {} {}",
+        plan.method, plan.path, plan.body
+    ));
+    let response = {
+        let submitted = &mut locked(&visit.session.state).submitted;
+        let has_failed = |one: &Submitted| one.response.peek().is_some_and(Result::is_err);
+        submitted.retain(|one| now_ms.abs_diff(one.at_ms) < REPEAT_MS && !has_failed(one));
+        if let Some(earlier) = submitted
+            .iter()
+            .find(|one| one.key == key && !form.is_empty())
+        {
+            earlier.response.clone()
+        } else {
+            let (node, credential) = (Arc::clone(&visit.node), visit.session.credential.clone());
+            let (method, path, body) = (plan.method.clone(), plan.path.clone(), plan.body.clone());
+            let canary = (name == "abort-canary").then(|| visit.fields.get("target").to_owned());
+            let send = async move {
+                let api = Api {
+                    node: &*node,
+                    credential: &credential,
+                };
+                if let Some(target) = canary {
+                    require_canary(api, &target).await?;
+                }
+                api.send(method, &path, &body).await
+            };
+            let response = send.boxed().shared();
+            // A second click makes the browser abandon its first request.
+            visit.console.submissions.spawn(response.clone());
+            submitted.drain(..submitted.len().saturating_sub(SUBMITTED_MAX - 1));
+            submitted.push(Submitted {
+                key,
+                at_ms: now_ms,
+                response: response.clone(),
+            });
+            response
+        }
+    };
+    response.await
+}
+
 pub(crate) async fn perform(visit: &Visit, name: &str) -> Fetched<Response> {
-    let plan = plan(name, visit.fields.get("target"), visit.fields.get("reason"))?;
-    if name == "abort-canary" {
-        require_canary(visit).await?;
-    }
-    let result: Value = parse(
-        &visit
-            .api()
-            .send(plan.method, &plan.path, &plan.body)
-            .await?,
-    )
-    .unwrap_or_default();
+    let field = |name| visit.fields.get(name);
+    let given = Given {
+        reason: field("reason"),
+        message: field("message"),
+        grant: field("grant") == "true",
+        force: field("force") == "true",
+    };
+    let plan = plan(name, field("target"), given)?;
+    let result: Value = parse(&submit(visit, name, &plan).await?).unwrap_or_default();
     let awaited = result
         .get("awaited")
         .and_then(Value::as_array)
@@ -315,9 +227,10 @@ pub(crate) async fn perform(visit: &Visit, name: &str) -> Fetched<Response> {
 }
 
 /// Refuses if the canary has ended since the page was shown: the request would roll back a version that was promoted.
-async fn require_canary(visit: &Visit) -> Fetched<()> {
-    let parts = Vec::from_iter(visit.fields.get("target").split(['/', '@']).take(2));
-    let agent = visit.get::<Agent>(&fill(paths::AGENT, &parts)).await?;
+async fn require_canary(api: Api<'_>, target: &str) -> Fetched<()> {
+    let parts = Vec::from_iter(target.split(['/', '@']).take(2));
+    let path = fill(paths::AGENT, &parts);
+    let agent: Agent = parse(&api.send(http::Method::GET, &path, &Value::Null).await?)?;
     match agent.canary {
         Some(canary) if canary.state == "running" => Ok(()),
         _ => Err(trouble(
@@ -327,35 +240,5 @@ async fn require_canary(visit: &Visit) -> Fetched<()> {
                 agent.version
             ),
         )),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn decision_always_names_a_digest() {
-        let approve = plan("approve", "msg_1.2@sha256:ab", "").unwrap();
-        assert_eq!(approve.path, "/api/v1/approvals/msg_1.2/approve");
-        assert_eq!(approve.body["digest"], "sha256:ab");
-        assert_eq!(plan("approve", "msg_1.2", "").unwrap().body["digest"], "");
-    }
-
-    #[test]
-    fn action_on_an_entity_reaches_only_that_entity() {
-        const ENTITY: &str = "acme/chat/a/b@c";
-        assert_eq!(
-            plan("revoke-agent", ENTITY, "").unwrap().body["agent"],
-            ENTITY
-        );
-        let reinstate = plan("reinstate-agent", ENTITY, "").unwrap();
-        assert_eq!(
-            url(&reinstate.path, &[("dry_run", "true")]),
-            "/api/v1/tenants/acme/agents/chat/reinstate?entity=a%2Fb%40c&dry_run=true"
-        );
-        assert!(plan("reinstate-agent", "acme/chat/", "").is_err());
-        assert!(plan("stop", "acme/chat", "").is_ok());
-        assert!(plan("stop", "acme/chat/alice", "").is_err());
     }
 }

@@ -64,6 +64,8 @@ pub struct Console {
     pub(crate) sessions: Sessions,
     pub(crate) provider: Option<Provider>,
     pub(crate) streams: Arc<Semaphore>,
+    /// Requests of actions, which continue without their browser.
+    pub(crate) submissions: tokio_util::task::TaskTracker,
     pub(crate) stop: CancellationToken,
 }
 
@@ -75,6 +77,7 @@ impl Console {
         Arc::new(Self {
             sessions: Sessions::new(ms(settings.idle_timeout), ms(settings.session_max)),
             provider: settings.provider,
+            submissions: tokio_util::task::TaskTracker::new(),
             streams: Arc::new(Semaphore::new(STREAMS_MAX)),
             stop: settings.stop,
         })
@@ -238,11 +241,13 @@ async fn respond(visit: &Visit, head: &Parts) -> Result<Response, Trouble> {
                 .unwrap_or_default();
             Ok(Redirect::to(next_page(page)).into_response())
         }
-        _ => Ok(render(
-            Some(visit),
-            StatusCode::OK,
-            &screens::page(visit).await?,
-        )),
+        _ => {
+            let mut page = screens::page(visit).await?;
+            if page.is_live() {
+                page.other_nodes = screens::other_nodes(visit).await;
+            }
+            Ok(render(Some(visit), StatusCode::OK, &page))
+        }
     }
 }
 

@@ -11,7 +11,7 @@ use std::{
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 
-use crate::{node::Credential, visit::Trouble};
+use crate::{actions::Submitted, node::Credential, visit::Trouble};
 
 pub(crate) const LINK_MS: u64 = 60_000;
 /// Links, and sessions, of one operator. A further one ends the oldest, so no operator can displace those of another.
@@ -60,6 +60,8 @@ pub(crate) struct SessionState {
     pub(crate) is_closed: bool,
     /// The result of the last action, for the next page.
     pub(crate) notice: Option<String>,
+    /// The forms of the last actions.
+    pub(crate) submitted: Vec<Submitted>,
     /// Denied paths with the time. Asking again for each page would fill the audit log and raise alerts.
     pub(crate) denied: HashMap<String, (u64, Trouble)>,
 }

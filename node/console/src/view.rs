@@ -34,6 +34,8 @@ pub(crate) struct Page {
     /// The pages of the area: title and path.
     pub(crate) tabs: &'static [(&'static str, &'static str)],
     pub(crate) sections: Vec<Section>,
+    /// The names and addresses of other consoles, for when this node no longer answers.
+    pub(crate) other_nodes: Vec<(String, String)>,
 }
 
 impl Page {
@@ -46,6 +48,7 @@ impl Page {
             title: title.into(),
             area,
             tabs: &[],
+            other_nodes: Vec::new(),
             sections,
         }
     }

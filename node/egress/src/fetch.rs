@@ -45,9 +45,21 @@ pub(crate) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempote
 
 /// Decides what the requests of one call may do.
 pub trait Permissions: Sync {
-    /// # Errors
-    /// The request must not be sent.
-    fn permit(&self, target: &HttpTarget) -> Result<(), CallFailure>;
+    type Permit: Permit;
+
+    /// Decides the first request, and then each redirect.
+    fn permit(
+        &self,
+        target: &HttpTarget,
+    ) -> impl Future<Output = Result<Self::Permit, CallFailure>> + Send;
+}
+
+/// What one permitted request needs to be sent.
+pub trait Permit: Send + Sync {
+    fn client(&self) -> Client;
+
+    /// The most that the response's body may have.
+    fn bytes_max(&self) -> usize;
 
     /// Whether the caller has received this placeholder from its node.
     fn is_issued(&self, placeholder: &Placeholder) -> bool;
@@ -76,8 +88,6 @@ pub struct FetchRequest {
     headers: HeaderMap,
     body: Bytes,
     pub follows_redirects: bool,
-    /// Of the response's body.
-    pub bytes_max: usize,
 }
 
 impl FetchRequest {
@@ -110,7 +120,6 @@ impl FetchRequest {
             headers,
             body: body.into(),
             follows_redirects: false,
-            bytes_max: usize::MAX,
         })
     }
 
@@ -186,13 +195,12 @@ pub(crate) fn parse_headers(headers: &[(String, String)]) -> Result<HeaderMap, C
 /// # Errors
 /// The request or one of its redirects is not permitted, or has failed.
 pub async fn fetch(
-    client: &Client,
     permissions: &impl Permissions,
     mut request: FetchRequest,
     traffic: &Arc<Traffic>,
 ) -> Result<Response, CallFailure> {
     let mut masker = Masker::default();
-    let mut response = send(client, permissions, &request, &mut masker, traffic).await?;
+    let mut response = send(permissions, &request, &mut masker, traffic).await?;
     for redirects in 0.. {
         let is_redirect = [301, 302, 303, 307, 308].contains(&response.status.as_u16());
         // SECURITY: the header is masked, so a server cannot pass a value on to another one with it.
@@ -211,7 +219,7 @@ pub async fn fetch(
             .redirect(response.status, location)
             .map_err(redirected)?;
         drop(response);
-        response = send(client, permissions, &request, &mut masker, traffic)
+        response = send(permissions, &request, &mut masker, traffic)
             .await
             .map_err(redirected)?;
     }
@@ -219,17 +227,16 @@ pub async fn fetch(
 }
 
 async fn send(
-    client: &Client,
     permissions: &impl Permissions,
     request: &FetchRequest,
     masker: &mut Masker,
     traffic: &Arc<Traffic>,
 ) -> Result<Response, CallFailure> {
     let target = request.target();
-    permissions.permit(&target)?;
-    masker.extend(&permissions.masker(&target.origin).await?);
+    let permit = permissions.permit(&target).await?;
+    masker.extend(&permit.masker(&target.origin).await?);
     let mut injection = Injection {
-        permissions,
+        permit: &permit,
         target: &target,
         masker,
         count: 0,
@@ -243,10 +250,10 @@ async fn send(
         headers,
         body: body.map_or_else(|| request.body.clone(), Bytes::from_owner),
         masker: masker.clone(),
-        bytes_max: request.bytes_max,
+        bytes_max: permit.bytes_max(),
         traffic: Arc::clone(traffic),
     };
-    client.send(request).await
+    permit.client().send(request).await
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use zeroize::Zeroizing;
 
 use crate::{
     failure::{CallFailure, FailureKind},
-    fetch::Permissions,
+    fetch::Permit,
     mask::{Masker, RESERVED, SecretValue},
     placeholder::Placeholder,
 };
@@ -41,7 +41,7 @@ enum Syntax {
 
 /// The replacements in one request.
 pub(crate) struct Injection<'a, P> {
-    pub(crate) permissions: &'a P,
+    pub(crate) permit: &'a P,
     pub(crate) target: &'a HttpTarget,
     /// Receives the values that were inserted: their secrets may be rotated before the response arrives.
     pub(crate) masker: &'a mut Masker,
@@ -62,7 +62,7 @@ pub(crate) fn has_placeholder(bytes: &[u8]) -> bool {
     Placeholder::find_all(bytes).next().is_some()
 }
 
-impl<P: Permissions> Injection<'_, P> {
+impl<P: Permit> Injection<'_, P> {
     /// Refuses a URL with a valid placeholder.
     pub(crate) async fn url(&mut self, url: &str) -> Result<(), CallFailure> {
         self.replace(url.as_bytes(), Place::Url, Syntax::Plain)
@@ -119,9 +119,8 @@ impl<P: Permissions> Injection<'_, P> {
         syntax: Syntax,
     ) -> Result<Option<Zeroizing<Vec<u8>>>, CallFailure> {
         // Data may look like a placeholder. In a header that is a mistake, which the program should hear of.
-        let is_meant = |found: &Placeholder| {
-            matches!(place, Place::Header(_)) || self.permissions.is_issued(found)
-        };
+        let is_meant =
+            |found: &Placeholder| matches!(place, Place::Header(_)) || self.permit.is_issued(found);
         let found = Placeholder::find_all(text).filter(|(_, found)| is_meant(found));
         let found: Vec<_> = found.take(PLACEHOLDERS_MAX + 1).collect();
         if found.is_empty() {
@@ -135,10 +134,7 @@ impl<P: Permissions> Injection<'_, P> {
         }
         let (mut replaced, mut from) = (Zeroizing::new(Vec::with_capacity(text.len())), 0);
         for (range, placeholder) in found {
-            let value = self
-                .permissions
-                .secret(&placeholder, place, self.target)
-                .await?;
+            let value = self.permit.secret(&placeholder, place, self.target).await?;
             self.masker.add(&value);
             replaced.extend_from_slice(text.get(from..range.start).unwrap_or_default());
             replaced.extend_from_slice(&written(&value, syntax).ok_or_else(|| {

@@ -45,7 +45,7 @@ pub use addresses::PrivateNetwork;
 pub use client::{Body, Client, Destination, Response, Traffic};
 pub use connect::{Network, NetworkSettings};
 pub use failure::{CallFailure, FailureKind};
-pub use fetch::{FetchRequest, Permissions, fetch};
+pub use fetch::{FetchRequest, Permissions, Permit, fetch};
 pub use headers::{ServerHeaders, names_credential};
 pub use inject::Place;
 pub use mask::{Masker, SecretValue};

@@ -5,6 +5,7 @@
 //! | [`Environment`] | time, ids and random bytes |
 //! | [`clocks`] | whether the clock is right |
 //! | [`disk`] | free space |
+//! | [`jobs`] | the state of its work in the background |
 //! | [`key_files`] | reads certificates and keys |
 //! | [`outbound`] | the CAs and the proxy of connections to other servers |
 #![forbid(unsafe_code)]
@@ -16,6 +17,7 @@
 
 pub mod clocks;
 pub mod disk;
+pub mod jobs;
 pub mod key_files;
 pub mod outbound;
 mod system;

@@ -16,7 +16,10 @@ use rustix::time::{ClockId, clock_gettime};
 use uuid::{Builder, Uuid};
 use zeroize::Zeroizing;
 
-use crate::clocks::{Clocks, Disagreement, Moment};
+use crate::{
+    clocks::{Clocks, Disagreement, Moment},
+    jobs::Jobs,
+};
 
 /// The system's clock and random generator.
 #[derive(Debug)]
@@ -25,6 +28,7 @@ pub struct Environment {
     clocks: Mutex<Clocks>,
     /// Time and counter of the last id, so that the ids of one node increase.
     last_id: AtomicU64,
+    pub(crate) jobs: Jobs,
 }
 
 /// Bits of the counter in [`Environment::last_id`], below the milliseconds.
@@ -57,6 +61,7 @@ impl Environment {
     pub fn new() -> Self {
         Self {
             random: SystemRandom::new(),
+            jobs: Jobs::default(),
             clocks: Mutex::new(Clocks::new(moment())),
             last_id: AtomicU64::new(0),
         }

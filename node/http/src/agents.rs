@@ -7,12 +7,13 @@ use caxton_actors::{
     timers::StoredTimers,
 };
 use caxton_api::{
+    codes,
     queries::AgentsQuery,
     types::{Agent, DryRun, Page, Rollback, counted},
 };
 use caxton_capabilities::{
-    Address, AgentId, PolicyAction, PolicyContext, PolicyRequest, PolicyResource, ResourceId,
-    TenantId,
+    Address, AgentId, Name, PolicyAction, PolicyContext, PolicyRequest, PolicyResource, Principal,
+    Reason, ResourceId, TenantId,
 };
 use caxton_partitions::Placed;
 use caxton_store::StoredLedger;
@@ -56,18 +57,34 @@ pub(crate) async fn list_agents(call: &Call) -> Answer<Json<Page<Agent>>> {
         .map(|text| name("tenant", text))
         .transpose()?;
     let state = query.state.as_deref().map(known_state).transpose()?;
+    let deployer = query
+        .deployed_by
+        .as_deref()
+        .map(|text| name("deployed_by", text));
+    let deployer: Option<Name> = deployer.transpose()?;
     let node = call.node()?;
     let found = select(node, tenant, query.cursor.as_deref(), limit, |record| {
         let is_wanted = state.is_none_or(|wanted| {
             let port = node.tree.gateway.routes().get(&record.address);
             convert::agent_state(node, record, port.as_deref()) == wanted
         });
+        let is_wanted = is_wanted
+            && deployer
+                .as_ref()
+                .is_none_or(|operator| is_deployed_by(record, operator));
         is_wanted.then(|| convert::agent(node, record))
     })
     .await?;
     Ok(Json(page(found, limit, |agent| {
         format!("{}/{}", agent.tenant, agent.name)
     })))
+}
+
+/// Whether this operator has deployed the current version of an agent.
+pub(super) fn is_deployed_by(record: &AgentRecord, operator: &Name) -> bool {
+    (record.current_version()).is_some_and(
+        |version| matches!(&version.deployed_by, Principal::Operator(name) if name == operator),
+    )
 }
 
 /// The items for the agents of this node behind `cursor`: more than `limit` if there is another page.
@@ -173,6 +190,14 @@ pub(crate) async fn roll_back_agent(call: &Call) -> Answer<Plan<'_>> {
     if let Some((before, after)) = before.zip(plan.record.current_version())
         && before.number != version
     {
+        if let Some(key) = node.manifests.retired_signer(after) {
+            let detail = format!(
+                "version {version} of `{address}` was signed with the deployer key `{key}`, which was deleted"
+            );
+            return Err(Failure::new(codes::CONFLICT, detail)
+                .remedy("deploy that program again, so that your own key signs it")
+                .reason(Reason::DeployerDeleted));
+        }
         let rights = [&before.rights[..], &after.rights];
         check_returning(&call.context, &call.caller, &address, rights).await?;
         if !body.grant {

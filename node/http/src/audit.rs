@@ -9,7 +9,7 @@ use std::sync::Arc;
 use axum::Json;
 use caxton_api::{
     queries::AuditQuery,
-    types::{AuditCosignature, AuditHead, AuditLine, AuditProof, Page},
+    types::{AuditCosignature, AuditHead, AuditLine, AuditProof, AuditVerification, Page},
 };
 use caxton_audit::{Cosigned, Event, Line, Reader, Record, Text, inclusion};
 
@@ -88,7 +88,10 @@ fn shape(record: &Record) -> AuditLine {
             .as_ref()
             .map(|event| event.event_type.as_str().to_owned()),
         actor: event.as_ref().map(|event| event.actor.as_str().to_owned()),
-        action: event.as_ref().map(|event| event.action.as_str().to_owned()),
+        action: (event.as_ref()).map(|event| event.verb_and_request().0.to_owned()),
+        request: (event.as_ref()).and_then(|event| event.verb_and_request().1.map(str::to_owned)),
+        details: (event.as_ref())
+            .and_then(|event| serde_json::to_value(event.details.as_ref()?).ok()),
         resource: event
             .as_ref()
             .map(|event| event.resource.as_str().to_owned()),
@@ -143,6 +146,11 @@ pub(crate) async fn get_audit_head(call: &Call) -> Answer<Json<AuditHead>> {
         witness_key: node.audit.witness().verifier().to_string(),
         cosigned: cosigned.collect(),
         deleted: base.first,
+        verification: node.audit.verification().map(|found| AuditVerification {
+            at: crate::convert::rfc3339(found.at),
+            size: found.lines,
+            finding: found.finding,
+        }),
         peaks: base.peaks.iter().map(ToString::to_string).collect(),
     }))
 }

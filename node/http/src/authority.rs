@@ -10,11 +10,11 @@ use caxton_api::{
 use caxton_audit::EventType;
 use caxton_ca::Responsible;
 use caxton_capabilities::{PolicyAction, ResourceId};
-use caxton_cluster::ca::{CaServiceError, RevokedCertificates, Rotation};
+use caxton_cluster::ca::{Ca, CaServiceError, RevokedCertificates, Rotation};
 use caxton_files::full_disk::is_caused_by_full;
 
 use super::{
-    access::change_record,
+    access::{change_record, descendants::Descendants},
     call::Call,
     cluster::part,
     departures::is_the_ca,
@@ -85,23 +85,46 @@ pub(crate) async fn revoke_certificates(call: &Call) -> Answer<Plan<'_>> {
     if is_own && !part(node)?.is_replaceable() {
         return Err(is_the_ca());
     }
+    let descendants = descendants(&ca, &which).await?;
     let (asked, planned, reason) = (Arc::clone(&ca), which.clone(), new.reason.word());
+    let listed = descendants.clone();
     let preview = async move {
-        asked
+        let mut plan = asked
             .plan_revocation(planned)
             .await
-            .map(Json)
-            .map_err(|error| failed(&error))
+            .map_err(|error| failed(&error))?;
+        if let Some(descendants) = listed {
+            plan.effect += &descendants.settle(call).await?.clauses();
+        }
+        Ok(Json(plan))
     };
     Ok(Plan::with_preview(preview, async move {
-        let revoked = ca
+        let mut revoked = ca
             .revoke(which, reason)
             .await
             .map_err(|error| failed(&error))?;
+        if let Some((descendants, one)) = descendants.zip(revoked.first_mut()) {
+            one.consequences = descendants.settle(call).await?;
+        }
         let all: Vec<&str> = revoked.iter().map(|one| one.serial.as_str()).collect();
         let details = format!("{reason}: {}", all.join(", "));
         Ok(Done::new(details, Json(revoked)))
     }))
+}
+
+/// What the certificate of an operator has created; none for other certificates.
+async fn descendants(ca: &Ca, which: &RevokedCertificates) -> Answer<Option<Descendants>> {
+    let RevokedCertificates::Serial(text) = which else {
+        return Ok(None);
+    };
+    let operator = ca
+        .operator_of(text.clone())
+        .await
+        .map_err(|error| failed(&error))?;
+    let found = operator
+        .and_then(|name| name.parse().ok())
+        .zip(text.parse().ok());
+    Ok(found.map(|(operator, serial)| Descendants::of_certificate(&serial, operator)))
 }
 
 pub(crate) async fn set_revocation_lists(call: &Call) -> Answer<Plan<'_>> {

@@ -69,6 +69,8 @@ impl Call {
         if let Some(Content::Json(_)) = operation.body.map(|body| body.content) {
             let body = std::mem::take(&mut body);
             json = extract::json_body(&context, operation, &head.headers, body).await?;
+        } else if operation.body.is_none() {
+            extract::refuse_body(&context, &head.headers, std::mem::take(&mut body)).await?;
         }
         if operation.has_dry_run_field && !is_dry_run {
             #[derive(Deserialize)]

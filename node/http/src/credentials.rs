@@ -8,10 +8,11 @@ use caxton_access::{
     jwt::{Login, Logins},
     service::InForce,
     service_tokens::{self, CredentialBasis, ServiceTokens},
+    state::{Creation, CreationKind},
 };
 use caxton_actors::ports::unix_ms;
 use caxton_api::codes;
-use caxton_capabilities::{EntityId, Name, Principal, Reason, hex::hex};
+use caxton_capabilities::{EntityId, Name, Principal, Reason, Scopes, hex::hex};
 use caxton_cluster::{start::Cluster, state::SignedState};
 use caxton_jwt::LEEWAY_SECONDS;
 use caxton_pki::{CertificateDer, CertificateSummary, Role, VerifiedChain, VerifyChainError};
@@ -68,6 +69,27 @@ fn refused(error: &VerifyChainError) -> AuthenticationFailure {
         VerifyChainError::Revoked { .. } => failure.because(Reason::CertificateRevoked),
         _ => failure,
     }
+}
+
+/// Checks that the operators and credentials that have created a credential permit its use now, from this address.
+pub(super) fn check_lineage(
+    app: &App,
+    credential: &Creation,
+    from: Option<IpAddr>,
+) -> Result<(), Reason> {
+    let (access, now_ms) = (&app.access.in_force().access, app.environment.expiry_ms());
+    access.check_lineage(credential, now_ms, from, |serial| {
+        is_revoked_certificate(app, serial)
+    })
+}
+
+fn is_revoked_certificate(app: &App, serial: &str) -> bool {
+    let state = app
+        .cluster
+        .as_ref()
+        .map(|cluster| Arc::clone(&cluster.state().borrow()));
+    let known = state.zip(serial.parse().ok());
+    known.is_none_or(|(state, serial)| state.bundle.revocations().contains(&serial))
 }
 
 /// Where credentials are looked up.
@@ -166,7 +188,7 @@ impl Credentials {
             failure
         })?;
         let forwarded_by = origin.forwarded_by.as_deref();
-        if let (None, Some(key)) = (shown, forwarded_by.and_then(|by| by.verified)) {
+        if let (None, Some(key)) = (shown, forwarded_by.and_then(|by| by.verified.as_ref())) {
             return self.by_verified_key(key, origin);
         }
         let Some(shown) = shown else {
@@ -209,8 +231,7 @@ impl Credentials {
             let (basis, method) = (service.basis, Method::ServiceToken);
             (service.owner, credential, basis, method)
         } else {
-            let keys = self.app.access.in_force().keys.clone();
-            let key_owner = keys.authenticate(&digest, now_ms, origin.trusted_address())?;
+            let key_owner = self.key_owner(&digest, origin.trusted_address())?;
             let basis = CredentialBasis {
                 key: Some(digest),
                 ..CredentialBasis::default()
@@ -220,32 +241,52 @@ impl Credentials {
         self.key_caller(key_owner, credential, basis, method, origin)
     }
 
-    /// Identifies the caller by an API key that another node has verified.
+    /// The operator and the limits of an API key that is valid now, from this address.
+    fn key_owner(&self, digest: &[u8; 32], from: Option<IpAddr>) -> Result<Arc<KeyOwner>, Reason> {
+        let keys = &self.app.access.in_force().keys;
+        let owner = keys.authenticate(digest, self.app.environment.expiry_ms(), from)?;
+        // The revocation of its own operator is reported as such.
+        if let Some(name) = keys
+            .name_of(digest)
+            .filter(|_| self.is_operator(&owner.operator))
+        {
+            check_lineage(&self.app, &CreationKind::Key.named(name), from)?;
+        }
+        Ok(owner)
+    }
+
+    /// Identifies the caller by a credential that another node has verified.
     fn by_verified_key(
         &self,
-        key: VerifiedKey,
+        verified: &VerifiedKey,
         origin: &UnauthenticatedRequest,
     ) -> Result<Caller, AuthenticationFailure> {
-        let digest = match key {
-            VerifiedKey::Digest(digest) => digest,
-            VerifiedKey::Owner => {
-                let owner = self.app.access.owner().clone();
+        let (mut key_owner, credential) = match &verified.digest {
+            Some(digest) => (
+                self.key_owner(digest, origin.trusted_address())?,
+                short("key", digest),
+            ),
+            None => {
                 let node = origin.forwarded_by.as_deref().map(|by| &*by.node);
-                let credential = format!("owner:{}", node.unwrap_or_default());
-                let basis = CredentialBasis::default();
-                let key_owner = Arc::new(KeyOwner::unrestricted(owner));
-                return self.key_caller(key_owner, credential, basis, Method::ApiKey, origin);
+                let owner = KeyOwner::unrestricted(self.app.access.owner().clone());
+                (
+                    Arc::new(owner),
+                    format!("owner:{}", node.unwrap_or_default()),
+                )
             }
         };
-        let keys = self.app.access.in_force().keys.clone();
-        let now_ms = self.app.environment.expiry_ms();
-        let key_owner = keys.authenticate(&digest, now_ms, origin.trusted_address())?;
+        let mut method = Method::ApiKey;
+        if let Some(scopes) = &verified.token_scopes {
+            let scopes = Scopes::parse(scopes.iter().map(String::as_str)).ok();
+            let scopes = scopes.filter(|scopes| key_owner.scopes.include(scopes));
+            key_owner = Arc::new(key_owner.narrowed(scopes.ok_or(Reason::Scope)?));
+            method = Method::ServiceToken;
+        }
         let basis = CredentialBasis {
-            key: Some(digest),
+            key: verified.digest,
             ..CredentialBasis::default()
         };
-        let credential = short("key", &digest);
-        self.key_caller(key_owner, credential, basis, Method::ServiceToken, origin)
+        self.key_caller(key_owner, credential, basis, method, origin)
     }
 
     /// The caller with a valid key, unless the operator was revoked.
@@ -439,10 +480,12 @@ impl Credentials {
             let held = self.cluster_state().ok_or(VerifyChainError::UnknownIssuer);
             let checked = held.and_then(|held| held.bundle.check_chain(chain, now));
             checked.map_err(|error| refused(&error))?;
+            if let Some(serial) = chain.serial() {
+                check_lineage(&self.app, &CreationKind::Certificate.named(serial), from)?;
+            }
         }
         if let Some(key) = &basis.key {
-            let keys = &self.app.access.in_force().keys;
-            keys.authenticate(key, self.app.environment.expiry_ms(), from)?;
+            self.key_owner(key, from)?;
         }
         match basis.until_ms {
             // SECURITY: setting the clock back does not make expired credentials valid.
@@ -464,12 +507,21 @@ impl Credentials {
         self.app.cluster.as_deref().map(Cluster::state)
     }
 
-    /// Issues a service token to the caller, valid for 15 minutes. If that cannot be audited, no token is issued.
-    pub(super) async fn service_token(&self, caller: &Caller) -> Answer<(Zeroizing<String>, u64)> {
+    /// Whether the certificate with this serial number is on a revocation list of the cluster.
+    pub(super) fn is_revoked_certificate(&self, serial: &str) -> bool {
+        is_revoked_certificate(&self.app, serial)
+    }
+
+    /// Issues a service token with these scopes to the caller, valid for 15 minutes. If that cannot be audited, no token is issued.
+    pub(super) async fn service_token(
+        &self,
+        caller: &Caller,
+        scopes: Scopes,
+    ) -> Answer<(Zeroizing<String>, u64)> {
         let now = self.app.environment.now();
         let now_ms = self.app.environment.expiry_ms();
         let made = self.service_tokens.make(
-            Arc::clone(&caller.key_owner),
+            Arc::new(caller.key_owner.narrowed(scopes)),
             caller.credential.clone(),
             caller.basis.clone(),
             now_ms,

@@ -270,7 +270,8 @@ pub(crate) async fn replay_dead_letter(call: &Call) -> Answer<Plan<'_>> {
         String::new()
     };
     let address = address.clone();
-    let effect = format!("delivers message {id} to {address} again{calls}");
+    let refusals = crate::runs::approvals::refusals_of(node, id).await?;
+    let effect = format!("delivers message {id} to {address} again{calls}{refusals}");
     Ok(Plan::new(effect.clone(), async move {
         let replayed = ledger.replay(id, agent).await?;
         let replayed = replayed.ok_or_else(|| missing(text))?;

@@ -14,7 +14,7 @@ use caxton_api::{
     codes, paths,
     types::{Deployed, Deployment},
 };
-use caxton_audit::EventType;
+use caxton_audit::{Details, EventType};
 use caxton_capabilities::{Address, PolicyAction, Reason, ResourceId};
 use caxton_mesh::PeerName;
 use caxton_partitions::{Placed, Placement};
@@ -292,6 +292,9 @@ async fn plan_here(call: &Call, wanted: Wanted, body: Deployment) -> Answer<Plan
     }))
 }
 
+/// The limits that the audit event of every deployment has, besides those that its deployer has set.
+const AUDITED_LIMITS: [&str; 3] = ["memory_bytes", "cpu", "wait"];
+
 /// The outcome of a deployment; `how` follows its version in the audit event.
 pub(super) fn committed(
     node: &Permitted,
@@ -315,7 +318,23 @@ pub(super) fn committed(
     let (app, agent) = (Arc::clone(node), plan.record.address.clone());
     node.tasks
         .spawn(async move { drop(app.tree.gateway.own(&agent)) });
-    Done::new(details, (status, Json(report.deployed(node, plan)))).event(event)
+    let number = (plan.record.canary).map_or(plan.record.current, |canary| canary.version);
+    let version = plan.record.versions.iter().find(|one| one.number == number);
+    let version = version.map(|version| {
+        let mut limits = node.wasm.effective_limits(&version.limits);
+        limits.retain(|name, _| {
+            AUDITED_LIMITS.contains(&&**name) || version.limits.contains_key(name)
+        });
+        Details::new(
+            number,
+            &version.program.to_string(),
+            &version.rights,
+            &limits,
+        )
+    });
+    Done::new(details, (status, Json(report.deployed(node, plan))))
+        .event(event)
+        .version(version)
 }
 
 /// What the response to a deployment or rollback has besides its plan.

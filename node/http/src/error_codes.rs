@@ -330,6 +330,11 @@ impl From<ChangeAccessError> for Failure {
                 | ChangeError::Reserved { .. },
             )
             | ChangeAccessError::Elsewhere => Self::new(codes::CONFLICT, text),
+            ChangeAccessError::Change(ChangeError::SetAbove { .. }) => {
+                Self::new(codes::FORBIDDEN, text)
+                    .remedy("ask an administrator of the cluster")
+                    .reason(Reason::SetAbove)
+            }
             ChangeAccessError::LockedOut(lockouts) => Self::new(codes::CONFLICT, text)
                 .findings(lockouts.lines())
                 .reason(Reason::NeedsForce),

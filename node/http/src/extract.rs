@@ -9,7 +9,7 @@ use std::{
 };
 
 use axum::{
-    body::{Body, Bytes},
+    body::{Body, Bytes, HttpBody as _},
     extract::{FromRequestParts, Path, Query, Request},
     http::{HeaderMap, Uri, header, request::Parts as Head},
 };
@@ -193,12 +193,31 @@ pub(super) fn query<T: DeserializeOwned>(uri: &Uri) -> Answer<T> {
     Ok(query)
 }
 
-pub(super) fn refuse_query(uri: &Uri) -> Answer<()> {
-    #[derive(Deserialize)]
-    #[serde(deny_unknown_fields)]
-    struct Nothing {}
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Nothing {}
 
+pub(super) fn refuse_query(uri: &Uri) -> Answer<()> {
     query(uri).map(|Nothing {}| ())
+}
+
+/// Refuses the body of an operation that has none, unless it is an empty object.
+///
+/// SECURITY: a field that is ignored, such as `dry_run` or `tenant`, may be meant to restrict the request.
+pub(super) async fn refuse_body(
+    context: &HandlerContext,
+    headers: &HeaderMap,
+    body: Body,
+) -> Answer<()> {
+    if body.is_end_stream() {
+        return Ok(());
+    }
+    let api = &context.config().api;
+    let bytes = bounded_body(headers, body, api.body_bytes_max, api.request_timeout).await?;
+    if bytes.trim_ascii().is_empty() {
+        return Ok(());
+    }
+    parse(&bytes).map(|Nothing {}| ())
 }
 
 impl<S: Sync + Send> FromRequestParts<S> for NoQuery {

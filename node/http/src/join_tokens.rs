@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use axum::{Json, http::StatusCode};
+use caxton_access::state::{Access, Creation, CreationKind};
 use caxton_api::{
     queries::PageQuery,
     types::{JoinToken, NewJoinToken, Page, counted},
@@ -10,6 +11,7 @@ use caxton_api::{
 use caxton_cluster::{authority::NO_PASSPHRASE, ca::Ca, roster::TokenRow};
 
 use super::{
+    access::lineage::lifetime_s,
     call::Call,
     cluster::part,
     convert::rfc3339_ms,
@@ -56,11 +58,13 @@ fn elsewhere(there: &[String]) -> Failure {
 
 pub(crate) async fn make_join_token(call: &Call) -> Answer<Plan<'_>> {
     let (node, new): (_, NewJoinToken) = (call.node()?, call.body()?);
-    let (ttl_s, uses) = (new.ttl_s.unwrap_or(TTL_S), new.uses.unwrap_or(1));
-    if !TTL_BOUNDS_S.contains(&ttl_s) {
+    if new
+        .ttl_s
+        .is_some_and(|ttl_s| !TTL_BOUNDS_S.contains(&ttl_s))
+    {
         return Err(Failure::invalid("`ttl_s` must be 60 to 2592000 seconds"));
     }
-    let uses = u32::try_from(uses)
+    let uses = u32::try_from(new.uses.unwrap_or(1))
         .ok()
         .filter(|uses| USES_BOUNDS.contains(uses))
         .ok_or_else(|| Failure::invalid("`uses` must be 1 to 1000"))?;
@@ -71,6 +75,8 @@ pub(crate) async fn make_join_token(call: &Call) -> Answer<Plan<'_>> {
             "`hosts` must be at most {HOSTS_MAX} host names, such as `{{node}}.acme.example`"
         )));
     }
+    let lineage = call.lineage(new.lasting).await?;
+    let ttl_s = lifetime_s(&lineage, node.environment.expiry_ms(), new.ttl_s, TTL_S)?;
     let ca = ca(node).await?;
     let terms = format!("for {}, valid for {ttl_s} s", counted(uses, "node"));
     Ok(Plan::new(
@@ -81,6 +87,20 @@ pub(crate) async fn make_join_token(call: &Call) -> Answer<Plan<'_>> {
                 .token_create(Duration::from_secs(ttl_s), uses, &made_by, new.hosts)
                 .await
                 .map_err(|error| Failure::new(caxton_api::codes::BUSY, error.to_string()))?;
+            // The row of a used token stays as long as its nodes, which a revocation lists.
+            let roster = ca.roster();
+            let is_gone = |other: &Creation| {
+                other.kind == CreationKind::JoinToken
+                    && !roster.tokens.contains_key(&other.id)
+                    && roster.joined_with(&other.id).next().is_none()
+            };
+            let tidy = |access: &mut Access| access.forget_lineages(|_, other, _| is_gone(other));
+            call.store_lineage(
+                CreationKind::JoinToken.named(made.token.id()),
+                lineage,
+                tidy,
+            )
+            .await?;
             let token = JoinToken {
                 token: Some(made.token.expose().to_string()),
                 ..shape(made.token.id(), &made.row)

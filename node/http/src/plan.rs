@@ -10,11 +10,12 @@ use axum::{
 };
 use caxton_access::{
     service::{Author, ChangeAccessError},
-    state::{Access, ChangeError},
+    state::{Access, ChangeError, Creation, Lineage},
 };
+use caxton_actors::ports::unix_ms;
 use caxton_api::{codes, types::DryRun};
-use caxton_audit::{Ending, Event, EventType};
-use caxton_capabilities::Reason;
+use caxton_audit::{Details, Ending, Event, EventType};
+use caxton_capabilities::{Reason, ResourceId};
 use caxton_metadata::Propagation;
 use futures_util::{
     FutureExt as _,
@@ -99,6 +100,8 @@ pub(crate) fn respond<'a, R: IntoResponse + 'a>(
 pub(crate) struct Done {
     /// The reason in its audit event.
     details: Option<String>,
+    /// The version that it has put in force.
+    version: Option<Box<Details>>,
     event: Option<EventType>,
     response: Response,
 }
@@ -116,6 +119,7 @@ impl Done {
     pub(crate) fn without_event(response: impl IntoResponse) -> Self {
         Self {
             details: None,
+            version: None,
             event: None,
             response: response.into_response(),
         }
@@ -133,6 +137,12 @@ impl Done {
     /// Names another of the operation's events than the first.
     pub(crate) const fn event(mut self, event: EventType) -> Self {
         self.event = Some(event);
+        self
+    }
+
+    /// Adds a version to the audit event.
+    pub(crate) fn version(mut self, version: Option<Details>) -> Self {
+        self.version = version.map(Box::new);
         self
     }
 }
@@ -181,6 +191,24 @@ impl<'a> Edit<'a> {
         self
     }
 
+    /// Records the sources of what the edit creates, if it changes anything.
+    pub(crate) fn creates(mut self, call: &Call, creation: Creation, lineage: Lineage) -> Self {
+        let (change, now_ms) = (self.change, unix_ms(call.context.now()));
+        self.change = Box::new(move |access| {
+            change(access)?;
+            if access.has_edits() {
+                access.set_lineage(creation, lineage, now_ms)?;
+            }
+            Ok(())
+        });
+        self
+    }
+
+    /// The same for a grant, which stays when its source is revoked.
+    pub(crate) fn grants(self, call: &Call, creation: Creation) -> Self {
+        self.creates(call, creation, call.lasting_lineage())
+    }
+
     /// Whether new policies may lock out operators.
     pub(crate) const fn force(mut self, force: bool) -> Self {
         self.force = force;
@@ -219,7 +247,10 @@ impl Call {
             Work::Either { commit, .. } => {
                 let done = commit.await?;
                 if let Some(details) = done.details {
-                    self.record(self.event(done.event)?, &details).await;
+                    let node = self.node()?;
+                    let mut event = self.completed(node, self.event(done.event)?, &details);
+                    event.details = done.version;
+                    node.audit.record_or_queue(event).await;
                 }
                 Ok(done.response)
             }
@@ -280,7 +311,24 @@ impl Call {
 
     fn completed(&self, node: &Permitted, kind: EventType, details: &str) -> Event {
         let (name, now) = (&node.about.name, node.environment.now());
-        let event = request_events::completed(&self.caller, node.requested(), kind, name, now);
+        let mut requested = node.requested().clone();
+        if requested.resource.id == ResourceId::Cluster
+            && let Some(id) = self.named_resource()
+        {
+            requested.resource = self.context.resource(id);
+        }
+        let event = request_events::completed(&self.caller, &requested, kind, name, now);
         event.ended(Ending::Success, details)
+    }
+
+    /// The tenant or node in the path. The right to change it can be one over the whole cluster.
+    fn named_resource(&self) -> Option<ResourceId> {
+        let node = || {
+            ["node", "member"]
+                .into_iter()
+                .find_map(|key| self.text(key).parse().ok())
+        };
+        let tenant = self.text("tenant").parse().ok().map(ResourceId::Tenant);
+        tenant.or_else(|| node().map(|name| ResourceId::Node(Some(name))))
     }
 }

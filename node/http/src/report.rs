@@ -72,7 +72,10 @@ pub(crate) fn observe(
                 .partitions
                 .as_ref()
                 .is_none_or(|all| all.service.trouble().is_none()),
+        is_store_in_place: app.store.is_in_place(),
         is_audit_writable: app.audit.is_writable(),
+        audit_verification: app.audit.verification(),
+        jobs: app.environment.jobs(),
         audit_queue: Fill { used, max },
         disk_usage,
         disk: space(Path::new(&app.about.data)),

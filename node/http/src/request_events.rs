@@ -36,6 +36,7 @@ fn context(origin: &UnauthenticatedRequest, node: &Name) -> Context {
         trace_id: origin.trace.map(|trace| Text::escape(&trace.to_string())),
         user_agent: origin.user_agent.as_deref().map(Text::escape),
         certificate_fingerprint: origin.fingerprint.map(|one| Text::escape(&one.to_string())),
+        request: Some(Text::escape(&origin.operation)),
         ..Context::default()
     }
 }
@@ -73,7 +74,7 @@ pub(super) fn completed(
     node: &Name,
     now: SystemTime,
 ) -> Event {
-    let action = format!("{} {}", requested.action, caller.origin.operation);
+    let action = requested.action.to_string();
     let actor = match caller.method {
         // The user who runs the node is not an operator.
         Method::Local => caller.credential.clone(),
@@ -142,13 +143,7 @@ pub(super) fn promise_resolved(
     now: SystemTime,
 ) -> Event {
     let (kind, resource) = (EventType::PromiseResolved, agent.to_string());
-    let mut event = Event::new(
-        moment(now),
-        kind,
-        "promise-url",
-        &origin.operation,
-        &resource,
-    );
+    let mut event = Event::new(moment(now), kind, "promise-url", "resolve", &resource);
     event.context = Context {
         tenant: Some(Text::escape(agent.tenant.as_str())),
         ..context(origin, node)
@@ -164,7 +159,7 @@ pub(super) fn unknown(
     now: SystemTime,
 ) -> Event {
     let kind = EventType::AuthenticationFailure;
-    let mut event = Event::new(moment(now), kind, "unknown", &origin.operation, "node");
+    let mut event = Event::new(moment(now), kind, "unknown", "authenticate", "node");
     event.severity = Severity::Low;
     event.context = context(origin, node);
     event.ended(Ending::Denied, why)

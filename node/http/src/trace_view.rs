@@ -319,7 +319,7 @@ fn step(message: &mut TracedMessage, hop: &Hop, start: u64) {
             message.memory_bytes = Some(*memory);
             (message.reason, message.fault) = (None, None);
         }
-        Step::Answered => {}
+        Step::Answered | Step::Unread => {}
         Step::Refused { kind, reason } | Step::Failed { kind, reason, .. } => {
             message.reason = Some(format!("{kind}: {reason}"));
             message.fault = Some(kind.to_string());

@@ -73,7 +73,7 @@ fn flows(traces: &TraceRing, tenant: Option<&TenantId>) -> Vec<Flow> {
             }
             // Whether the message has failed, and whether it was refused.
             let end = match hop.step {
-                Step::Handled { .. } | Step::Answered => (false, false),
+                Step::Handled { .. } | Step::Answered | Step::Unread => (false, false),
                 Step::Failed { .. } | Step::DeadLettered { .. } => (true, false),
                 Step::Refused { .. } | Step::Unsent { .. } => (false, true),
                 _ => continue,

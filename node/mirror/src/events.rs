@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use caxton_audit::{Line, Record};
-use caxton_audit_service::{Audit, follower::Follower};
+use caxton_audit_service::{Audit, Hold, follower::Follower};
 use caxton_egress::{CallFailure, FailureKind};
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
@@ -38,6 +38,7 @@ pub(crate) async fn append(
     server: &Server,
     schema: &str,
     audit: &Audit,
+    hold: &Hold,
     progress: &Progress,
 ) -> Result<(), CallFailure> {
     let mut connection = connect(server, schema).await?;
@@ -85,6 +86,7 @@ pub(crate) async fn append(
             return Err(FailureKind::NotFound
                 .because("the position of the audit log was deleted: the log is copied again"));
         }
+        hold.release_before(follower.position());
         let is_reached = follower.position() >= goal.1;
         progress.note(is_reached.then_some(goal.0));
         if is_reached {

@@ -4,7 +4,7 @@
 
 use std::{convert::Infallible, time::Duration};
 
-use caxton_audit::{EventType, Retention};
+use caxton_audit::{Category, EventType, Retention};
 use caxton_egress::CallFailure;
 use tokio::time::sleep;
 
@@ -17,7 +17,6 @@ use crate::{
 const EVERY: Duration = Duration::from_secs(3_600);
 /// Rows of one statement, which must end within the timeout of an exchange.
 const ROWS_MAX: u32 = 5_000;
-const DAY_MS: i64 = 86_400_000;
 
 /// An array of PostgreSQL. Names of nodes and types of events need no escapes.
 fn array<'a>(items: impl Iterator<Item = &'a str>) -> String {
@@ -25,12 +24,11 @@ fn array<'a>(items: impl Iterator<Item = &'a str>) -> String {
     format!("{{{}}}", quoted.join(","))
 }
 
-/// `days` replaces the periods of all classes of events.
 pub(crate) async fn run(
     server: &Server,
     schema: &str,
     source: &Source,
-    days: Option<u32>,
+    retention: Retention,
 ) -> Result<Infallible, CallFailure> {
     let statement = format!(
         r#"UPDATE "{schema}".audit_events
@@ -45,18 +43,14 @@ pub(crate) async fn run(
         let members = source.control.members();
         let others = members.iter().map(String::as_str);
         let others = array(others.filter(|member| *member != source.control.name()));
-        for class in [Retention::Days90, Retention::Year1] {
-            let age_ms = days.map(|days| i64::from(days) * DAY_MS).or(class.age_ms());
-            let age_ms = age_ms.map(|age_ms| age_ms.to_string());
+        for category in Category::ALL {
+            let age_ms = retention.age_ms(category).to_string();
             let kinds = EventType::ALL
                 .iter()
-                .filter(|kind| kind.retention() == class);
+                .filter(|kind| kind.category() == category && kind.is_erased());
             let kinds = array(kinds.map(|kind| kind.as_str()));
             loop {
-                connection.queue(
-                    &statement,
-                    &[age_ms.as_deref(), Some(&kinds), Some(&others)],
-                );
+                connection.queue(&statement, &[Some(&age_ms), Some(&kinds), Some(&others)]);
                 let results = in_time(connection.results(RESULT_BYTES_MAX)).await?;
                 if results.last().is_none_or(|rows| rows.count == 0) {
                     break;

@@ -104,7 +104,7 @@ pub struct Servers {
     /// Only letters, digits and `_`.
     pub(crate) name: String,
     /// That of the audit log.
-    pub(crate) retention_days: Option<u32>,
+    pub(crate) retention: caxton_audit::Retention,
 }
 
 impl Servers {
@@ -127,7 +127,7 @@ impl Servers {
             )?,
             redis: open("redis", &settings.redis_url, &settings.redis_password_file)?,
             name: settings.name.clone(),
-            retention_days: config.audit_retention_days,
+            retention: caxton_audit_service::retention(config),
         };
         Ok(Some(servers).filter(|all| all.postgres.is_some() || all.redis.is_some()))
     }

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use caxton_audit_service::Audit;
+use caxton_audit_service::{Audit, Hold};
 use caxton_cluster::checks::MirrorFacts;
 use caxton_egress::CallFailure;
 use tokio::time::{Instant, sleep};
@@ -25,17 +25,17 @@ const RETENTION_RETRY: Duration = Duration::from_secs(300);
 
 /// How far one writer is.
 #[derive(Debug)]
-pub(crate) struct Progress(Mutex<(Instant, Option<String>)>);
+pub(crate) struct Progress(Mutex<(Option<Instant>, Option<String>)>);
 
 impl Progress {
-    fn state(&self) -> MutexGuard<'_, (Instant, Option<String>)> {
+    fn state(&self) -> MutexGuard<'_, (Option<Instant>, Option<String>)> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The server accepts writes. It has all that happened before `current_at`, if that is known.
     pub(crate) fn note(&self, current_at: Option<Instant>) {
         let (since, failure) = &mut *self.state();
-        *since = current_at.unwrap_or(*since);
+        *since = current_at.or(*since);
         if failure.take().is_some() {
             tracing::info!("the mirror is written again");
         }
@@ -60,13 +60,18 @@ pub struct Mirror {
     audit: Arc<Audit>,
     /// Of the tables, the events and the sessions.
     progress: [Progress; 3],
+    started: Instant,
+    /// The audit events that PostgreSQL does not have yet.
+    hold: Option<Hold>,
 }
 
 impl Mirror {
     #[must_use]
     pub fn new(servers: Servers, source: Source, audit: Arc<Audit>) -> Arc<Self> {
-        let progress = [(); 3].map(|()| Progress(Mutex::new((Instant::now(), None))));
+        let progress = [(); 3].map(|()| Progress(Mutex::new((None, None))));
         Arc::new(Self {
+            started: Instant::now(),
+            hold: servers.postgres.as_ref().map(|_| audit.hold()),
             servers,
             source: Arc::new(source),
             audit,
@@ -79,7 +84,11 @@ impl Mirror {
         let Servers {
             postgres, redis, ..
         } = &self.servers;
-        let mut facts = MirrorFacts::default();
+        let size = self.audit.checkpoint().checkpoint().size;
+        let mut facts = MirrorFacts {
+            backlog: (self.hold.as_ref()).map_or(0, |hold| size.saturating_sub(hold.position())),
+            ..MirrorFacts::default()
+        };
         for (progress, _) in self
             .progress
             .iter()
@@ -88,7 +97,9 @@ impl Mirror {
         {
             let (since, failure) = progress.state().clone();
             facts = MirrorFacts {
-                lag: facts.lag.max(since.elapsed()),
+                lag: facts.lag.max(since.unwrap_or(self.started).elapsed()),
+                is_starting: facts.is_starting || since.is_none(),
+                backlog: facts.backlog,
                 failure: facts.failure.or(failure),
             };
         }
@@ -102,7 +113,7 @@ impl Mirror {
                 postgres,
                 redis,
                 name,
-                retention_days,
+                retention: days,
             },
             [of_tables, of_events, of_sessions],
         ) = (&self.servers, &self.progress);
@@ -114,14 +125,16 @@ impl Mirror {
         };
         let events = async {
             while let Some(server) = postgres
-                && let Err(failure) = events::append(server, name, &self.audit, of_events).await
+                && let Some(hold) = &self.hold
+                && let Err(failure) =
+                    events::append(server, name, &self.audit, hold, of_events).await
             {
                 of_events.fail(server, &failure).await;
             }
         };
         let retention = async {
             while let Some(server) = postgres {
-                let Err(error) = retention::run(server, name, &self.source, *retention_days).await;
+                let Err(error) = retention::run(server, name, &self.source, *days).await;
                 sleep(RETENTION_RETRY).await;
                 // The other writers report an outage.
                 if self.facts().failure.is_none() {

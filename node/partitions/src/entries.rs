@@ -133,6 +133,17 @@ impl Partitions {
         }
     }
 
+    /// What the quota of a tenant counts in the whole cluster, without an agent that is `replaced`.
+    pub fn usage(&self, tenant: &TenantId, replaced: Option<&Address>) -> TenantUsage {
+        let members = self.service.cluster().members();
+        self.current_index()
+            .usage(tenant, replaced, |pinned, node| {
+                let port = self.parts.gateway.routes().get(pinned);
+                let bytes = port.map_or(0, |port| self.memory_limit(&port.version()));
+                members.contains_key(node).then_some(bytes)
+            })
+    }
+
     pub(crate) fn memory_limit(&self, version: &Version) -> u64 {
         self.parts.wasm.memory_bytes(&version.limits)
     }
@@ -252,15 +263,7 @@ impl AgentDirectory for Entries {
     }
 
     fn usage_besides(&self, agent: &Address) -> TenantUsage {
-        let partitions = &self.0.partitions;
-        let members = partitions.service.cluster().members();
-        partitions
-            .current_index()
-            .usage_besides(agent, |pinned, node| {
-                let port = partitions.parts.gateway.routes().get(pinned);
-                let bytes = port.map_or(0, |port| partitions.memory_limit(&port.version()));
-                members.contains_key(node).then_some(bytes)
-            })
+        self.0.partitions.usage(&agent.tenant, Some(agent))
     }
 }
 

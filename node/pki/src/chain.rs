@@ -68,6 +68,12 @@ impl VerifiedChain {
         self.not_after
     }
 
+    /// The serial number of the leaf.
+    #[must_use]
+    pub fn serial(&self) -> Option<&Serial> {
+        self.links.last().map(|link| &link.serial)
+    }
+
     /// From the root down to the leaf; the root itself is not among them.
     pub(crate) fn links(&self) -> &[ChainLink] {
         &self.links

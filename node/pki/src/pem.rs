@@ -81,6 +81,14 @@ pub fn decode_certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, Pe
     }
 }
 
+/// The certificates in a file of trusted CAs, as a TLS client reads them: other sections are skipped.
+#[must_use]
+pub fn certificates_among(pem: &str) -> Vec<CertificateDer<'static>> {
+    CertificateDer::pem_slice_iter(pem.as_bytes())
+        .map_while(Result::ok)
+        .collect()
+}
+
 /// The one certificate of a text.
 ///
 /// # Errors

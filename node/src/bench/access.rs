@@ -150,6 +150,7 @@ impl<'a> Editor<'a> {
     fn add_key(&self, access: &mut Access, name: &Name) -> Result<(), ChangeError> {
         let app = &self.rig.node().app;
         let row = KeyRow {
+            has_lineage: true,
             hash: app.environment.bytes(),
             operator: app.access.owner().clone(),
             scopes: Vec::new(),

@@ -58,6 +58,7 @@ pub struct Store {
     log: Log,
     thread: Mutex<Option<JoinHandle<()>>>,
     programs: ProgramFolder,
+    path: PathBuf,
     clock: Arc<dyn Clock>,
 }
 
@@ -147,7 +148,7 @@ impl Store {
             medium,
             log: log.clone(),
             unsaved: Unsaved::opened(complete.unsaved),
-            path,
+            path: path.clone(),
             counters,
             pause: None,
             damage: None,
@@ -164,6 +165,7 @@ impl Store {
             log,
             thread: Mutex::new(Some(thread)),
             programs,
+            path,
             clock,
         })
     }
@@ -206,6 +208,12 @@ impl Store {
     #[must_use]
     pub fn log(&self) -> Log {
         self.log.clone()
+    }
+
+    /// Whether its file is still in its folder. Writes to a deleted file succeed, and are lost.
+    #[must_use]
+    pub fn is_in_place(&self) -> bool {
+        self.path.exists()
     }
 
     /// Why the store refuses writes, or cannot save them outside of its log; `None` while all is well.

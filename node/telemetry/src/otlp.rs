@@ -21,7 +21,7 @@ use caxton_actors::{ports::unix_ms, tree::Tree};
 use caxton_capabilities::AgentId;
 use caxton_config::OtelVariables;
 use caxton_egress::Client;
-use caxton_environment::Environment;
+use caxton_environment::{Environment, jobs::Job};
 use caxton_store::history::{
     logs::Logs,
     traces::{Cursor, TraceRing},
@@ -93,6 +93,8 @@ impl fmt::Debug for ExportParts<'_> {
 #[derive(Debug, Default)]
 pub struct Export {
     dropped: Vec<(&'static str, Arc<AtomicU64>)>,
+    /// Signals that cannot be exported, which their jobs keep reporting.
+    unstarted: Vec<Job>,
 }
 
 impl Export {
@@ -104,6 +106,11 @@ impl Export {
         let mut export = Self::default();
         for target in settings.targets {
             let signal = target.signal;
+            let job = parts.environment.job(match signal {
+                Signal::Traces => "otlp-traces",
+                Signal::Metrics => "otlp-metrics",
+                Signal::Logs => "otlp-logs",
+            });
             let client = match (parts.connect)(&target.tls) {
                 Ok(client) => client,
                 Err(why) => {
@@ -111,6 +118,8 @@ impl Export {
                     settings
                         .warnings
                         .push(format!("{word} are not exported: {why}"));
+                    job.fail("its TLS files could not be used when the node started", 0);
+                    export.unstarted.push(job);
                     continue;
                 }
             };
@@ -127,7 +136,7 @@ impl Export {
                 client,
                 resource: resource.clone(),
                 dropped,
-                is_failing: false,
+                job,
                 is_rejecting: false,
             };
             parts

@@ -22,7 +22,6 @@ use crate::{
         decision::is_early,
         deliver::Prepared,
         pressure::DEPTH_MAX,
-        waiting::not_awaited,
     },
     ports::{
         Acceptance, LedgerError, Mark, Settlement, has_idempotency_key,
@@ -496,7 +495,7 @@ impl Gateway {
         let step = if self.0.waiting.answer(operator, reply) {
             Step::Answered
         } else {
-            not_awaited(operator)
+            Step::Unread
         };
         self.record(reply, step);
     }

@@ -2,25 +2,70 @@
 
 use std::{collections::BTreeSet, path::Path};
 
-use caxton_api::types::{DryRun, counted};
-use caxton_capabilities::Address;
+use caxton_api::{
+    codes,
+    types::{DryRun, counted},
+};
+use caxton_capabilities::{Address, TenantId};
 
-use super::{failed, not_in_backup, send_entity, step};
+use super::{
+    failed,
+    restore::{not_in_backup, send_entity, step},
+};
 use crate::{
     args::Restore,
-    commands::{App, agent_or_entity},
+    client::Client,
+    commands::{App, address, agent_or_entity},
     error::CliError,
-    node::backup::Archive,
+    exit::Exit,
+    explain,
+    node::backup::{Archive, ArchiveError, Reach, RestoreKind, RestoreReport, Wanted},
 };
 
 pub(super) struct Selection {
-    pub(super) agents: BTreeSet<Address>,
+    pub(super) wanted: Wanted,
     /// Those whose agents exist.
     pub(super) entities: Vec<Address>,
     /// Agents and entities that exist.
     pub(super) skipped: Vec<Address>,
-    /// Whether the command names entities, but no agent.
-    pub(super) has_only_entities: bool,
+    pub(super) report: RestoreReport,
+}
+
+/// A thing in a backup: its kind, its tenant if it has one, and its name.
+type Item = (RestoreKind, Option<TenantId>, String);
+
+fn unreadable(file: &Path) -> impl Fn(ArchiveError) -> CliError {
+    move |error| failed("cannot be restored", file, &error)
+}
+
+fn usage(what: &str) -> CliError {
+    CliError::new(&explain::USAGE, Exit::Usage, what)
+}
+
+/// Everything in a backup.
+pub(super) fn contents(archive: &Archive, file: &Path) -> Result<Vec<Item>, CliError> {
+    let mut all = archive.access().map_err(unreadable(file))?.contents();
+    let agents = archive.agents().into_iter();
+    all.extend(agents.map(|agent| {
+        (
+            RestoreKind::Agents,
+            Some(agent.tenant.clone()),
+            agent.to_string(),
+        )
+    }));
+    Ok(all)
+}
+
+/// The tenant of `--tenant`. That of a context or a variable only completes names, as it does for lists.
+pub(super) fn tenant(app: &App, contents: &[Item]) -> Result<Option<TenantId>, CliError> {
+    let Some(typed) = &app.global.tenant else {
+        return Ok(None);
+    };
+    let mut tenants = contents.iter().filter_map(|(_, tenant, _)| tenant.as_ref());
+    let found = tenants.find(|tenant| tenant.as_str() == typed).cloned();
+    found
+        .map(Some)
+        .ok_or_else(|| not_in_backup("tenant", typed))
 }
 
 pub(super) fn counts(agents: usize, entities: usize, skipped: &[Address]) -> String {
@@ -41,30 +86,25 @@ impl Selection {
         args: &Restore,
     ) -> Result<Self, CliError> {
         let client = app.client()?.with_dry_run(false);
-        let named = args
-            .agents
-            .iter()
-            .map(|name| agent_or_entity(&client.target().tenant, name))
-            .collect::<Result<Vec<_>, _>>()?;
-        let (mut named_entities, mut agents): (BTreeSet<Address>, BTreeSet<Address>) =
-            named.into_iter().partition(|one| one.entity.is_some());
-        let has_only_entities = agents.is_empty() && !named_entities.is_empty();
-        let all = archive.agents();
-        if let Some(unknown) = agents.difference(&all).next() {
-            return Err(not_in_backup("agent", unknown));
+        let (mut wanted, mut named_entities) = wanted(app, &client, archive, file, args)?;
+        let question = match wanted.agents.first().zip(wanted.copy.as_ref()) {
+            Some((source, copy)) => archive
+                .copy_question(source, copy, args.anywhere)
+                .map_err(unreadable(file))?,
+            None => archive.question(&wanted.agents, args.anywhere),
+        };
+        let answer = client.succeed(step(question)).await?;
+        let mut skipped =
+            Archive::existing(&client.bytes(answer).await?).map_err(unreadable(file))?;
+        if let Some(copy) = wanted.copy.as_ref().filter(|_| !skipped.is_empty()) {
+            let what = format!("agent `{copy}` exists");
+            return Err(CliError::new(&codes::CONFLICT, Exit::Conflict, what)
+                .fix("give --as a name that is free"));
         }
-        if args.agents.is_empty() {
-            agents = all;
-        }
-        let answer = client
-            .succeed(step(archive.question(&agents, args.anywhere)))
-            .await?;
-        let skipped = Archive::existing(&client.bytes(answer).await?);
-        let mut skipped = skipped.map_err(|error| failed("cannot be restored", file, &error))?;
         for agent in &skipped {
-            agents.remove(agent);
+            wanted.agents.remove(agent);
         }
-        named_entities.retain(|entity| !agents.contains(&*entity.without_entity()));
+        named_entities.retain(|entity| !wanted.agents.contains(&*entity.without_entity()));
         let mut entities = Vec::new();
         for entity in named_entities {
             let checked = send_entity(&client, archive, file, &entity, true).await?;
@@ -73,20 +113,99 @@ impl Selection {
                 None => skipped.push(entity),
             }
         }
-        Ok(Self {
-            agents,
+        wanted.agents_of_entities = entities
+            .iter()
+            .map(|one| one.without_entity().into_owned())
+            .collect();
+        let mut selection = Self {
+            wanted,
             entities,
             skipped,
-            has_only_entities,
+            report: RestoreReport::default(),
+        };
+        selection
+            .restore_access(&client, archive, file, true)
+            .await?;
+        Ok(selection)
+    }
+
+    /// Restores the tenants, roles, secrets and other rows, or only checks that it can.
+    pub(super) async fn restore_access(
+        &mut self,
+        client: &Client,
+        archive: &Archive,
+        file: &Path,
+        is_dry_run: bool,
+    ) -> Result<(), CliError> {
+        let bytes = archive
+            .access_step(&self.wanted, is_dry_run)
+            .map_err(unreadable(file))?;
+        let answer = client.succeed(step(bytes).endless()).await?;
+        self.report = Archive::report(&client.bytes(answer).await?).map_err(unreadable(file))?;
+        let (report, agents) = (&mut self.report, &mut self.wanted.agents);
+        agents.retain(|agent| !report.replaced_tenants.contains(&agent.tenant));
+        if report.is_own {
+            let devices = archive.devices().filter(|agent| agents.contains(agent));
+            report.left_out.extend(devices.map(|agent| {
+                format!("the key of remote agent {agent}, whose device must enrol again")
+            }));
+        } else if report.added.contains_key(&RestoreKind::Operators) {
+            report.left_out.push(
+                "API keys and client certificates, which are not valid in another cluster"
+                    .to_owned(),
+            );
+        }
+        Ok(())
+    }
+
+    /// The id of the key-encryption key that the restricted content of these agents needs, if they may have any.
+    pub(super) fn restricted_key(&self, archive: &Archive) -> Option<String> {
+        let (access, wanted) = (archive.access().ok()?, &self.wanted);
+        let mut agents = wanted.agents.iter().chain(&wanted.agents_of_entities);
+        agents.find_map(|agent| {
+            Some(
+                access
+                    .tenant_key(&agent.tenant)?
+                    .1
+                    .sealed
+                    .as_ref()?
+                    .kek
+                    .clone(),
+            )
         })
     }
 
     pub(super) fn counts(&self) -> String {
-        counts(self.agents.len(), self.entities.len(), &self.skipped)
+        counts(self.wanted.agents.len(), self.entities.len(), &self.skipped)
+    }
+
+    /// What it adds besides agents and entities, as the end of a list.
+    pub(super) fn added(&self) -> String {
+        let added = self.report.added.iter();
+        added
+            .map(|(kind, count)| format!(", {}", counted(count, kind.noun())))
+            .collect()
+    }
+
+    /// What it skips and leaves out.
+    pub(super) fn notes(&self) -> Vec<String> {
+        let left_out = self
+            .report
+            .left_out
+            .iter()
+            .map(|what| format!("left out: {what}"));
+        let copy = self.wanted.copy.iter().map(|copy| {
+            format!("{copy} is stopped, and has only the keys and entities; to run it, deploy a program under that name")
+        });
+        self.kept()
+            .into_iter()
+            .chain(left_out)
+            .chain(copy)
+            .collect()
     }
 
     /// The note about what is skipped, if anything.
-    pub(super) fn kept(&self) -> Option<String> {
+    fn kept(&self) -> Option<String> {
         let all = self.skipped.len();
         let agents = self
             .skipped
@@ -101,11 +220,77 @@ impl Selection {
     }
 
     pub(super) fn plan(&self) -> DryRun {
-        let kept = self.kept();
-        if self.agents.is_empty() && self.entities.is_empty() {
-            return DryRun::unchanged(kept.as_deref().unwrap_or("the backup contains no agent"));
+        let notes = self.notes().join("; ");
+        if self.wanted.agents.is_empty() && self.entities.is_empty() && self.report.added.is_empty()
+        {
+            return DryRun::unchanged(if notes.is_empty() {
+                "the backup has nothing that the cluster lacks"
+            } else {
+                &notes
+            });
         }
-        let kept = kept.map(|kept| format!("; {kept}")).unwrap_or_default();
-        DryRun::new(format!("restores {}{kept}", self.counts()))
+        let separator = if notes.is_empty() { "" } else { "; " };
+        DryRun::new(format!(
+            "restores {}{}{separator}{notes}",
+            self.counts(),
+            self.added()
+        ))
+    }
+}
+
+/// What the flags select from a backup, and the entities that they name.
+fn wanted(
+    app: &App,
+    client: &Client,
+    archive: &Archive,
+    file: &Path,
+    args: &Restore,
+) -> Result<(Wanted, BTreeSet<Address>), CliError> {
+    let (tenant, mut all) = (tenant(app, &contents(archive, file)?)?, archive.agents());
+    let mut wanted = Wanted {
+        only: args.only.iter().copied().collect(),
+        ..Wanted::default()
+    };
+    if args.agents.is_empty() {
+        wanted.reach = tenant.map_or(Reach::Everything, Reach::Tenant);
+        all.retain(|agent| {
+            wanted.includes(RestoreKind::Agents) && wanted.reach.includes(&agent.tenant)
+        });
+        wanted.agents = all;
+        return Ok((wanted, BTreeSet::new()));
+    }
+    let named = args
+        .agents
+        .iter()
+        .map(|name| agent_or_entity(&client.target().tenant, name));
+    let named = named.collect::<Result<Vec<_>, _>>()?;
+    if let Some(other) = named
+        .iter()
+        .find(|one| tenant.as_ref().is_some_and(|tenant| one.tenant != *tenant))
+    {
+        return Err(usage(&format!(
+            "`{other}` does not belong to the tenant of --tenant"
+        )));
+    }
+    wanted.copy = match (&args.copy, named.as_slice()) {
+        (None, _) => None,
+        (Some(name), [source]) if source.entity.is_none() => {
+            // SECURITY: its data must not leave its tenant.
+            let copy = Some(address(source.tenant.as_str(), name)?)
+                .filter(|copy| copy.tenant == source.tenant);
+            Some(copy.ok_or_else(|| usage("--as must name an agent of the same tenant"))?)
+        }
+        (Some(_), _) => {
+            return Err(usage(
+                "--as needs exactly one --agent, which is not an entity",
+            ));
+        }
+    };
+    wanted.reach = Reach::AgentsOf(named.iter().map(|one| one.tenant.clone()).collect());
+    let entities;
+    (entities, wanted.agents) = named.into_iter().partition(|one| one.entity.is_some());
+    match wanted.agents.difference(&all).next() {
+        Some(unknown) => Err(not_in_backup("agent", unknown)),
+        None => Ok((wanted, entities)),
     }
 }

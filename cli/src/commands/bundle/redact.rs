@@ -23,11 +23,13 @@ pub(super) fn value(value: &mut Value, keeps_texts_of_programs: bool) {
             // An error of a program can quote the message that it handled.
             let is_dead_letter = fields.contains_key("fault");
             // The audit log has the names of an agent's stored keys.
-            if let Some(Value::String(action)) = fields.get_mut("action")
-                && let Some((operation, _key)) = action.split_once(" kv ")
-            {
-                *action = format!("{operation} kv {REDACTED}");
-                fields.remove("reason");
+            for name in ["action", "request"] {
+                if let Some(Value::String(text)) = fields.get_mut(name)
+                    && let Some((operation, _key)) = text.split_once(" kv ")
+                {
+                    *text = format!("{operation} kv {REDACTED}");
+                    fields.remove("reason");
+                }
             }
             fields.retain(|name, _| !PRIVATE.contains(&name.as_str()));
             for (name, field) in fields {

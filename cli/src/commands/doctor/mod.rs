@@ -182,9 +182,7 @@ async fn problems(app: &App, checks: &[Check]) -> Vec<Finding> {
     let Some(client) = app.client().ok().filter(|_| is_answering) else {
         return Vec::new();
     };
-    // Those who may not read the cluster get the problems of their tenant.
-    let sees_cluster = checks.iter().any(|check| check.check == "cluster");
-    let tenant = app.global.tenant.as_deref().filter(|_| !sees_cluster);
+    let tenant = app.global.tenant.as_deref();
     let request = Request::get(paths::PROBLEMS).query_if("tenant", tenant);
     let found = client.list(request, PROBLEMS_MAX);
     let mut found: Vec<Finding> = found.await.unwrap_or_default();

@@ -1,6 +1,6 @@
 //! Runs the command of a tool in a process of its own, within bounds of number, time and output.
 
-use std::{ffi::OsString, io, path::PathBuf, process::Stdio, time::Duration};
+use std::{ffi::OsStr, io, path::PathBuf, process::Stdio, time::Duration};
 
 use serde_json::Value;
 use tokio::{
@@ -11,7 +11,7 @@ use tokio::{
 
 use super::tools::Call;
 use crate::{
-    args::Global,
+    args::{Global, scope::obeys},
     context::{Secret, Target},
     exit::Exit,
 };
@@ -26,7 +26,8 @@ const OUTPUT_BYTES_MAX: u64 = 1 << 20;
 /// Runs commands with the node and the credential that the server was started with.
 #[derive(Debug)]
 pub(super) struct Runner {
-    flags: Vec<OsString>,
+    /// Those that select the node and the tenant.
+    flags: Vec<(&'static str, PathBuf)>,
     /// Replaces the key in the file or context, which can change.
     key: Option<Secret>,
     running: Semaphore,
@@ -48,16 +49,10 @@ impl Runner {
             ("--local", global.local.clone()),
             ("--tenant", global.tenant.as_ref().map(Into::into)),
         ];
-        let mut flags: Vec<OsString> = vec!["--output=json".into(), "--no-input".into()];
-        for (flag, value) in selected {
-            flags.extend(
-                value
-                    .into_iter()
-                    .flat_map(|value| [flag.into(), value.into()]),
-            );
-        }
         Self {
-            flags,
+            flags: (selected.into_iter())
+                .filter_map(|(flag, value)| Some((flag, value?)))
+                .collect(),
             key,
             running: Semaphore::new(RUNNING_MAX),
         }
@@ -85,9 +80,12 @@ impl Runner {
     }
 
     async fn output(&self, call: Call) -> io::Result<(Option<i32>, Vec<u8>, Vec<u8>)> {
+        let words = Vec::from_iter(call.words.iter().map(String::as_str));
+        let flags = self.flags.iter().filter(|(flag, _)| obeys(&words, flag));
         // This path stays valid when an upgrade replaces the file.
         let mut child = Command::new("/proc/self/exe")
-            .args(&self.flags)
+            .args(["--output=json", "--no-input"])
+            .args(flags.flat_map(|(flag, value)| [OsStr::new(flag), value.as_os_str()]))
             .args(call.words)
             .envs(self.key.iter().map(|key| ("CAXTON_API_KEY", key.expose())))
             .stdin(Stdio::piped())

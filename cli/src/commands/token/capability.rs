@@ -83,7 +83,7 @@ pub(super) fn create(app: &App, args: &CreateToken, key: &Path) -> Result<Exit, 
     let mut terms = terms(&args.terms)?;
     let now = now()?;
     terms.caveats.not_before = Some(now);
-    terms.caveats.expires = Some(after(now, args.ttl));
+    terms.caveats.expires = Some(after(now, args.ttl.unwrap_or(Duration::from_hours(1))));
     let token = Token::issue(&key, domain, terms, nonce()?).map_err(|error| refused(&error))?;
     print(app, &token)
 }

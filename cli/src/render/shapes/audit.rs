@@ -26,6 +26,7 @@ pub const AUDIT_LINE: Shape = Shape {
         column("RESULT", "result", State),
         column("REASON", "reason", Text).dropped(3),
         column("NODE", "node", Id).dropped(4),
+        wide("REQUEST", "request", Text),
         wide("LEAF", "leaf", Text),
     ],
 };

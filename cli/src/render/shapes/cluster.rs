@@ -79,6 +79,18 @@ pub const BACKUP: Shape = Shape {
     columns: &[],
 };
 
+/// The contents of a backup.
+pub const BACKUP_ITEM: Shape = Shape {
+    kind: "BackupItem",
+    plural: "items",
+    name: |value| text(value, "name"),
+    columns: &[
+        column("KIND", "what", Text),
+        column("TENANT", "tenant", Id),
+        column("NAME", "name", Id),
+    ],
+};
+
 /// Join tokens.
 pub const JOIN_TOKEN: Shape = Shape {
     kind: "JoinToken",

@@ -24,6 +24,14 @@ pub const TOKEN_BLOCK: Shape = Shape {
     ],
 };
 
+/// A new service token.
+pub const SERVICE_TOKEN: Shape = Shape {
+    kind: "ServiceToken",
+    plural: "service tokens",
+    name: |value| text(value, "token"),
+    columns: &[],
+};
+
 /// The verification of a capability token.
 pub const TOKEN_VERDICT: Shape = Shape {
     kind: "TokenVerdict",

@@ -49,7 +49,7 @@ pub(super) fn with_policy(site: Site) -> Result<Site> {
 
 impl Site {
     /// Waits for a pending approval of a run.
-    async fn held(&self, run: &str) -> Result<String> {
+    pub(super) async fn held(&self, run: &str) -> Result<String> {
         let pending = async || {
             Ok(self
                 .shown(run)?
@@ -70,7 +70,7 @@ impl Site {
 
     pub(super) async fn refuse(&self, run: &str) -> Result<()> {
         self.sh(&format!(
-            "caxton approval refuse {} --reason 'too much'",
+            "caxton approval refuse {} --message 'too much'",
             self.held(run).await?
         ))
         .map(drop)

@@ -10,7 +10,7 @@ async fn cancellation_ends_open_calls_and_compensation_survives_a_kill() -> Resu
     let mut site = site("").await?;
     let id = site.begin("job", "start fetch GET URL/wait\nmodel-stream default please wait\nall\nfetch POST URL/small undo\npromise go\nadd undone").await?;
     site.server.until_waiting(2).await?;
-    site.sh(&format!("caxton run cancel {id} --reason 'out of stock'"))?;
+    site.sh(&format!("caxton run cancel {id} --message 'out of stock'"))?;
     site.server.until_waiting(0).await?;
     site.until_state(&id, "waiting").await?;
     site = site.crash()?;

@@ -142,7 +142,7 @@ async fn restricted_content_is_absent_from_traces_and_each_message_is_audited() 
     assert_eq!(
         events
             .lines()
-            .filter(|line| line.contains(r#""action":"send "#) && line.contains("default/vault"))
+            .filter(|line| line.contains(r#""action":"send""#) && line.contains("default/vault"))
             .count(),
         6,
         "{events}"

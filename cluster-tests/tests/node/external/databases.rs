@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// A node that may reach the server, and trusts its CA if `is_trusted`.
-async fn site_for(server: &DatabaseServer, is_trusted: bool) -> Result<Site> {
+pub(super) async fn site_for(server: &DatabaseServer, is_trusted: bool) -> Result<Site> {
     let (mut home, other) = (Home::new(binary())?, super::Server::start().await?);
     configure(&mut home, &other, "")?;
     home.set(
@@ -47,7 +47,7 @@ async fn with_shop(server: &DatabaseServer, flags: &str) -> Result<Site> {
 }
 
 impl Site {
-    fn add_database(&self, name: &str, url: &str, flags: &str) -> Result<String> {
+    pub(super) fn add_database(&self, name: &str, url: &str, flags: &str) -> Result<String> {
         self.sh(&format!(
             "echo '{PASSWORD}' | caxton secret set {name} --stdin --database '{url}'
              caxton database add {name} --url '{url}' --secret {name} {flags} 2>&1"

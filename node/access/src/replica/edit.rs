@@ -12,12 +12,13 @@ use super::{
     rows::{Writes, Written},
     stored::{HEAD, Stamp, tag_key},
 };
-use crate::{service::ChangeAccessError, state::Access};
+use crate::{
+    service::ChangeAccessError,
+    state::{Access, DELETION_KEPT_MS},
+};
 
 /// How long an edit waits for a leader: an election takes up to 2.5 s.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a deletion is remembered: as long as revocation lists keep a certificate.
-const DELETION_KEPT_MS: u64 = 100 * 86_400_000;
 /// Deletions that are forgotten at once.
 const FORGOTTEN_MAX: usize = 5_000;
 

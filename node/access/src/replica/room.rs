@@ -1,6 +1,6 @@
 //! The size of the access state. Everything but revocations stops growing early, so that an emergency finds room. Pure.
 
-use std::collections::BTreeMap;
+use caxton_capabilities::SharedMap;
 
 use crate::state::{Access, ChangeError, Class};
 
@@ -16,7 +16,7 @@ const BYTES_MAX: i64 = 184 << 20;
 pub(super) struct Sizes {
     all: i64,
     /// Of secrets, models, tools, databases and webhooks.
-    tenants: BTreeMap<String, i64>,
+    pub(super) tenants: SharedMap<String, i64>,
 }
 
 /// The size of one row.
@@ -38,10 +38,12 @@ impl Sizes {
         self.all += growth;
         if let (Class::OfTenant, Some(tenant)) = (Class::of(name), name.split('/').nth(1)) {
             let live = |size: Option<Size>| bytes(size.filter(|size| !size.is_deleted));
-            let used = self.tenants.entry(tenant.to_owned()).or_default();
-            *used += live(after) - live(before);
-            if *used == 0 {
-                self.tenants.remove(tenant);
+            let tenant = tenant.to_owned();
+            let used = self.tenants.get(&tenant).unwrap_or(&0) + live(after) - live(before);
+            if used == 0 {
+                self.tenants.remove(&tenant);
+            } else {
+                self.tenants.insert(tenant, used);
             }
         }
         growth
@@ -88,7 +90,7 @@ impl<'a> Room<'a> {
 
     /// A change that makes nothing larger is always possible.
     pub(super) fn check(&self, next: &Access) -> Result<(), ChangeError> {
-        for (tenant, growth) in &self.growth.tenants {
+        for (tenant, growth) in self.growth.tenants.iter() {
             let used = self.used.tenants.get(tenant).unwrap_or(&0) + growth;
             let max = next.secret_bytes_max(tenant);
             if *growth > 0 && used.unsigned_abs() > max {

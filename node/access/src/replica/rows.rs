@@ -23,7 +23,7 @@ pub(super) struct Rows {
     /// `None` before the first rows have arrived.
     pub(super) timeline: Option<Timeline>,
     pub(super) committed: Access,
-    sizes: Sizes,
+    pub(super) sizes: Sizes,
     pub(super) lost: LostRows,
 }
 
@@ -49,9 +49,10 @@ impl Rows {
         Stored::decode(self.stored.get(name)?)
     }
 
-    /// Whether the deletion of this row is still recorded.
-    pub(super) fn is_deleted(&self, name: &str) -> bool {
-        self.get(name).is_some_and(|row| row.json.is_none())
+    /// The epoch of the deletion of this row, while it is recorded.
+    pub(super) fn deleted_at(&self, name: &str) -> Option<u64> {
+        let row = self.get(name).filter(|row| row.json.is_none())?;
+        Some(row.stamp.epoch)
     }
 
     /// Adopts changes of the replicated state. Returns whether they concern these rows; `None` if that state has no access

@@ -10,7 +10,7 @@ use caxton_policy::Problems;
 use super::AccessService;
 use crate::{
     lockout::Lockouts,
-    state::{Access, ChangeError, RowError},
+    state::{Access, ChangeError, RestoreReport, RowError, Wanted},
 };
 
 /// The change has no effect. The previous state stays in force, unless the variant says otherwise.
@@ -105,11 +105,26 @@ impl AccessService {
         Ok(is_changed)
     }
 
-    /// Removes the operators, policies, secrets and other rows that this cluster has deleted from another one's export.
+    /// The size of a tenant's secrets, models, tools, databases and webhooks, as its quota `secret_bytes` counts it.
+    pub fn secret_bytes(&self, tenant: &str) -> u64 {
+        self.parts.replica.secret_bytes(tenant)
+    }
+
+    /// The rows of a backup that a restore adds, and its report. `is_own`: the backup is one of this cluster.
     ///
-    /// SECURITY: a repeated restore would bring back a leaked secret, or give a former operator their roles again.
-    pub async fn omit_deleted(&self, export: &mut Access) {
-        self.parts.replica.omit_deleted(export).await;
+    /// # Errors
+    /// The restore would be refused.
+    pub async fn plan_restore(
+        &self,
+        backup: &Access,
+        wanted: &Wanted,
+        is_own: bool,
+    ) -> Result<(Access, RestoreReport), ChangeAccessError> {
+        Ok(self
+            .parts
+            .replica
+            .plan_restore(backup, wanted, is_own)
+            .await?)
     }
 
     /// Precedes the deletion of an agent, on any node: its grants, webhooks and policies will not apply to a later agent of its name.

@@ -14,7 +14,7 @@
 //!
 //! Operators are not noted here. Tokens, runs and the agents of all ledgers name them, so their names are never used again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use caxton_capabilities::{Address, AgentId, ExternalKind, Name, TenantId};
 
@@ -131,7 +131,7 @@ impl Access {
     }
 
     /// The rows of the policies that contain one of these names, each with that name.
-    fn policies_with(&self, names: &[Named<'_>]) -> Vec<(String, String)> {
+    pub(super) fn policies_with(&self, names: &[Named<'_>]) -> Vec<(String, String)> {
         let mut found = Vec::new();
         for (policy, row) in self.policies.iter().take_while(|_| !names.is_empty()) {
             let mentions = Mentions::of(&row.text);
@@ -237,6 +237,37 @@ impl Access {
             holders.remove(&Named::Agent(&agent).to_string());
             if !holders.is_empty() {
                 self.former.insert(row, holders);
+            }
+        }
+    }
+
+    /// Lets policies mean again the tenants, secrets, models, tools, databases and webhooks that a backup of this cluster brings
+    /// back: they are the ones that the policies were written for.
+    pub fn release_names(&mut self, restored: &Self) {
+        let external = |kind| move |name| Named::External(kind, name).to_string();
+        let senders = restored
+            .hooks
+            .keys()
+            .filter_map(|hook| hook_sender(&hook.agent));
+        let names: BTreeSet<String> = (restored
+            .tenants
+            .keys()
+            .map(|name| Named::Tenant(name).to_string()))
+        .chain(restored.secrets.keys().map(external(ExternalKind::Secret)))
+        .chain(restored.models.keys().map(external(ExternalKind::Model)))
+        .chain(restored.tools.keys().map(external(ExternalKind::Tool)))
+        .chain(
+            restored
+                .databases
+                .keys()
+                .map(external(ExternalKind::Database)),
+        )
+        .chain(restored.hooks.keys().map(external(ExternalKind::Hook)))
+        .chain(senders.map(|sender| Named::HookSender(&sender).to_string()))
+        .collect();
+        for row in Vec::from_iter(self.policies.keys().map(policy_row)) {
+            if let Some(holders) = self.former.get_mut(&row) {
+                holders.retain(|name, _| !names.contains(name));
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use caxton_capabilities::Name;
 
-use super::{Access, ChangeError, ChangeRecord, KeyRow, unknown};
+use super::{Access, ChangeError, ChangeRecord, CreationKind, KeyRow, Lineage, unknown};
 use crate::password::PasswordRow;
 
 /// Keys of sessions that have not expired, per operator: one operator cannot fill the list of keys.
@@ -65,8 +65,13 @@ impl Access {
         password.ok_or_else(|| unknown("password of operator", name))
     }
 
-    /// Adds the key of a session, and removes the expired ones of all sessions.
-    pub fn add_login(&mut self, name: &Name, row: KeyRow) -> Result<(), ChangeError> {
+    /// Adds the key of a session with the sources and limits of its password, and removes the expired ones of all sessions.
+    pub fn add_login(
+        &mut self,
+        name: &Name,
+        mut row: KeyRow,
+        lineage: Lineage,
+    ) -> Result<(), ChangeError> {
         for expired in self.sessions(|key| key.expires_ms <= row.made.at_ms) {
             self.keys.remove(&expired);
         }
@@ -76,6 +81,10 @@ impl Access {
                 max: LOGINS_MAX,
             });
         }
-        self.add_key(name, row)
+        let now_ms = row.made.at_ms;
+        row.expires_ms = row.expires_ms.min(lineage.until_ms.unwrap_or(u64::MAX));
+        row.networks.clone_from(&lineage.networks);
+        self.add_key(name, row)?;
+        self.set_lineage(CreationKind::Key.named(name), lineage, now_ms)
     }
 }

@@ -7,8 +7,8 @@ use caxton_config::identities::{Identities, Identity};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Access, ChangeError, ChangeRecord, bounded, external::SENDER_PREFIX, teams::GROUPS_MAX,
-    tenants::NODE, unknown,
+    Access, ChangeError, ChangeRecord, CreationKind, bounded, external::SENDER_PREFIX,
+    teams::GROUPS_MAX, tenants::NODE, unknown,
 };
 
 const OPERATORS_MAX: usize = 1_024;
@@ -104,6 +104,16 @@ pub struct KeyRow {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub login: Option<BTreeSet<String>>,
     pub revoked: Option<ChangeRecord>,
+    /// Whether its sources, if it has any, are in a [`Lineage`](super::Lineage). Those of the keys of 0.2 are not known.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_lineage: bool,
+}
+
+/// The key of a deployer after its deletion, or that of its operator.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RetiredDeployer {
+    pub(crate) operator: Name,
+    pub(crate) public: String,
 }
 
 impl Access {
@@ -232,10 +242,25 @@ impl Access {
             }
             None => {
                 let gone = row.deployers.remove(&id);
-                gone.ok_or_else(|| unknown("deployer key", id))?;
+                let public = gone.ok_or_else(|| unknown("deployer key", &id))?;
+                self.retire_deployer(name, id, public);
             }
         }
         Ok(())
+    }
+
+    fn retire_deployer(&mut self, operator: &Name, id: String, public: String) {
+        let operator = operator.clone();
+        (self.retired_deployers).insert(id, RetiredDeployer { operator, public });
+    }
+
+    /// Whether the key of a deployer was deleted, and not added again.
+    pub fn is_retired_deployer(&self, id: &str) -> bool {
+        self.retired_deployers.contains_key(id)
+            && !self
+                .operators
+                .values()
+                .any(|row| row.deployers.contains_key(id))
     }
 
     /// Revokes an operator's authority, or reinstates it.
@@ -266,7 +291,10 @@ impl Access {
 
     /// Deletes an operator with their API keys. The name is never used again. Their tenants stay, without an owner.
     pub fn delete_operator(&mut self, name: &Name) -> Result<(), ChangeError> {
-        (self.operators.remove(name)).ok_or_else(|| unknown("operator", name))?;
+        let row = (self.operators.remove(name)).ok_or_else(|| unknown("operator", name))?;
+        for (id, public) in row.deployers {
+            self.retire_deployer(name, id, public);
+        }
         let keys = SharedMap::clone(&self.keys);
         for (key, _) in keys.iter().filter(|(_, row)| row.operator == *name) {
             self.keys.remove(key);
@@ -297,6 +325,7 @@ impl Access {
         }
         bounded(self.keys.len(), "keys", KEYS_MAX)?;
         self.keys.insert(name.clone(), row);
+        self.lineages.remove(&CreationKind::Key.named(name));
         Ok(())
     }
 

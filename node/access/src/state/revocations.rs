@@ -2,7 +2,7 @@
 
 use caxton_capabilities::{Address, TokenId};
 
-use super::{Access, ChangeError, ChangeRecord, unknown};
+use super::{Access, ChangeError, ChangeRecord, Level, levels::Restriction, unknown};
 
 impl Access {
     /// Revokes a capability token and all tokens derived from it.
@@ -16,13 +16,18 @@ impl Access {
         &mut self,
         agent: &Address,
         record: ChangeRecord,
+        level: Level,
     ) -> Result<(), ChangeError> {
+        let before = self.agents.get(agent).map(|_| 0);
+        self.restrict(Restriction::Revocation(agent), level, before, Some(0))?;
         self.agents.add(agent.clone(), record);
         Ok(())
     }
 
     /// Ends one revocation: a revoked entity is not reinstated with its agent.
-    pub fn reinstate_agent(&mut self, agent: &Address) -> Result<(), ChangeError> {
+    pub fn reinstate_agent(&mut self, agent: &Address, level: Level) -> Result<(), ChangeError> {
+        let before = self.agents.get(agent).map(|_| 0);
+        self.restrict(Restriction::Revocation(agent), level, before, None)?;
         let gone = self.agents.remove(agent);
         gone.map(drop)
             .ok_or_else(|| unknown("revoked agent", agent))

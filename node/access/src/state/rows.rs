@@ -32,7 +32,7 @@ pub(crate) enum Class {
     Switch,
     /// This field of the row is a revocation.
     Revocable(&'static str),
-    /// The row records a deletion, which must be possible when nothing else can be added.
+    /// The row belongs to a deletion or a block, which must be possible when nothing else can be added.
     OfDeletion,
     Other,
 }
@@ -42,7 +42,9 @@ impl Class {
         match name.split_once('/').map_or(name, |(kind, _)| kind) {
             "secrets" | "models" | "tools" | "hooks" | "databases" | "classes" => Self::OfTenant,
             "tokens" | "agents" | "deployments" => Self::Revocation,
-            "deleted-operators" | "former" => Self::OfDeletion,
+            "deleted-operators" | "deleted-tenants" | "former" | "retired-deployers" | "levels" => {
+                Self::OfDeletion
+            }
             FROZEN | SIGN_OUTS => Self::Switch,
             "keys" | "operators" => Self::Revocable("revoked"),
             "tenants" => Self::Revocable("blocked"),
@@ -63,14 +65,18 @@ impl Class {
 }
 
 impl Access {
-    fn tables(&mut self) -> [(&'static str, &mut dyn JsonTable); 17] {
+    fn tables(&mut self) -> [(&'static str, &mut dyn JsonTable); 21] {
         // INVARIANT: revocations come first, so that a restore that stops halfway has added nothing that they revoke.
         [
             ("tokens", &mut self.tokens),
             ("agents", &mut self.agents),
             ("deployments", &mut self.deployments),
             ("deleted-operators", &mut self.deleted_operators),
+            ("deleted-tenants", &mut self.deleted_tenants),
             ("former", &mut self.former),
+            ("retired-deployers", &mut self.retired_deployers),
+            ("lineages", &mut self.lineages),
+            ("levels", &mut self.levels),
             ("policies", &mut self.policies),
             ("tenants", &mut self.tenants),
             ("tenant-keys", &mut self.tenant_keys),
@@ -102,6 +108,11 @@ impl Access {
         rows
     }
 
+    /// Whether a row of a table was edited since the last commit.
+    pub fn has_edits(&mut self) -> bool {
+        (self.tables().iter()).any(|(_, table)| !table.edited().is_empty())
+    }
+
     /// Replaces or removes a row.
     pub(crate) fn put(&mut self, name: &str, json: Option<&[u8]>) -> Result<(), RowError> {
         let (kind, key) = name.split_once('/').unwrap_or((name, ""));
@@ -129,42 +140,18 @@ impl Access {
         }
     }
 
-    /// Removes the rows that give access or hold credentials, if `is_deleted` is true for their names. Tenants and classes stay,
-    /// because they limit the agents that a restore brings.
-    pub(crate) fn omit(&mut self, is_deleted: impl Fn(&str) -> bool) {
-        const KINDS: [&str; 8] = [
-            "operators",
-            "policies",
-            "secrets",
-            "models",
-            "tools",
-            "hooks",
-            "databases",
-            "groups",
-        ];
-        for (name, _) in self.edited(&Self::default()) {
-            let row = name.strip_prefix("former/").unwrap_or(&name);
-            let is_omitted = row
-                .split_once('/')
-                .is_some_and(|(kind, _)| KINDS.contains(&kind));
-            if is_omitted && is_deleted(row) {
-                let _always_valid = self.put(&name, None);
-            }
-        }
-    }
-
-    /// Splits the rows of a decoded export into exports of about this size.
-    pub fn split(mut self, bytes_max: usize) -> Result<Vec<Vec<u8>>, RowError> {
+    /// Splits the rows of a decoded export into parts of about this size.
+    pub fn split(mut self, bytes_max: usize) -> Result<Vec<Self>, RowError> {
         let (mut parts, mut part, mut bytes) = (Vec::new(), Self::default(), 0);
         for (name, json) in self.edited(&Self::default()) {
             if bytes >= bytes_max {
-                parts.push(std::mem::take(&mut part).encode());
+                parts.push(std::mem::take(&mut part));
                 bytes = 0;
             }
             bytes += name.len() + json.as_ref().map_or(0, Vec::len);
             part.put(&name, json.as_deref())?;
         }
-        parts.push(part.encode());
+        parts.push(part);
         Ok(parts)
     }
 }

@@ -87,7 +87,8 @@ impl Access {
     ) -> Result<(), ChangeError> {
         self.active_tenant(tenant)?;
         // SECURITY: the members of a later group with that name would get the role.
-        if is_held && !self.has_operator_in(group) {
+        let is_known = self.has_operator_in(group);
+        if is_held && !is_known {
             return Err(ChangeError::NoGroup(group.to_owned()));
         }
         let held = (
@@ -103,8 +104,8 @@ impl Access {
             .ok_or_else(|| unknown("tenant", tenant))?
             .group_roles;
         if !is_held {
-            return roles
-                .remove(&held)
+            // A misspelt name must not look like a revocation.
+            return (roles.remove(&held) || is_known)
                 .then_some(())
                 .ok_or_else(|| unknown("role", format!("{} of {group}", held.1)));
         }
@@ -120,7 +121,7 @@ impl Access {
         (group.parse()).is_ok_and(|team: Team| self.tenants.contains_key(&team.tenant))
     }
 
-    fn has_operator_in(&self, group: &str) -> bool {
+    pub(super) fn has_operator_in(&self, group: &str) -> bool {
         (self.operators.values()).any(|row| row.groups.contains(group))
     }
 

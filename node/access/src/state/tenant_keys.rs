@@ -36,22 +36,6 @@ impl Access {
         (self.tenant_keys.iter()).filter_map(|(name, row)| Some((name, row.sealed.as_ref()?)))
     }
 
-    /// Only the classes of these agents, and the keys of their tenants.
-    #[must_use]
-    pub fn classes_of<'a>(&self, agents: impl Iterator<Item = &'a Address>) -> Self {
-        let mut only = Self::default();
-        for agent in agents {
-            if let Some(class) = self.classes.get(&agent.without_entity()) {
-                only.classes
-                    .insert(agent.without_entity().into_owned(), *class);
-            }
-            for (name, row) in of_tenant(&self.tenant_keys, &agent.tenant) {
-                only.tenant_keys.insert(name.clone(), row.clone());
-            }
-        }
-        only
-    }
-
     pub(super) fn destroy_keys_of(&mut self, tenant: &TenantId) {
         let names = of_tenant(&self.tenant_keys, tenant).map(|(name, _)| name.clone());
         for name in Vec::from_iter(names) {

@@ -5,7 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use caxton_capabilities::{Address, Name, Quota, TenantId};
 use serde::{Deserialize, Serialize};
 
-use super::{Access, ChangeError, ChangeRecord, RoleGrant, Table, bounded, of_tenant, unknown};
+use super::{
+    Access, ChangeError, ChangeRecord, Level, RoleGrant, Table, bounded, levels::Restriction,
+    of_tenant, unknown,
+};
 
 const TENANTS_MAX: usize = 100_000;
 /// The quota of secrets, models, tools, databases and webhooks, and its default. A secret with an API key has some 600 bytes.
@@ -80,17 +83,36 @@ impl Access {
         replacement: Option<BTreeMap<String, u64>>,
         change: BTreeMap<String, u64>,
         mut made: ChangeRecord,
+        level: Level,
     ) -> Result<(), ChangeError> {
         let before = self.tenants.get(name);
         if replacement.is_none() && !change.is_empty() {
             NODE.clone_into(&mut made.by);
             made = before.map_or(made, |row| row.made.clone());
         }
-        let mut quota = replacement
-            .or_else(|| before.map(|row| row.quota.clone()))
-            .unwrap_or_default();
+        let before = before.map(|row| row.quota.clone()).unwrap_or_default();
+        let is_named = |limit: &&str| replacement.is_some() || change.contains_key(*limit);
+        let named = Vec::from_iter(QUOTAS.into_iter().filter(is_named));
+        let mut quota = replacement.unwrap_or_else(|| before.clone());
         quota.extend(change);
+        for limit in named {
+            self.restrict_quota(name, limit, level, [&before, &quota])?;
+        }
         self.set_tenant(name, quota, made).map(drop)
+    }
+
+    /// Records that `level` changes one limit from its value in the first quota to that in the second.
+    fn restrict_quota(
+        &mut self,
+        tenant: &TenantId,
+        limit: &str,
+        level: Level,
+        quotas: [&BTreeMap<String, u64>; 2],
+    ) -> Result<(), ChangeError> {
+        // The default is a limit of the cluster.
+        let default = (limit == SECRET_BYTES.0).then_some(SECRET_BYTES.1);
+        let [before, after] = quotas.map(|quota| quota.get(limit).copied().or(default));
+        self.restrict(Restriction::Quota(tenant, limit), level, before, after)
     }
 
     /// Blocks or unblocks a tenant. An unknown tenant is created.
@@ -99,10 +121,22 @@ impl Access {
         name: &TenantId,
         record: ChangeRecord,
         is_blocked: bool,
+        level: Level,
     ) -> Result<(), ChangeError> {
         if !is_blocked {
             self.refuse_deleting(name)?;
         }
+        let before = self
+            .tenants
+            .get(name)
+            .and_then(|row| row.blocked.as_ref())
+            .map(|_| 0);
+        self.restrict(
+            Restriction::Block(name),
+            level,
+            before,
+            is_blocked.then_some(0),
+        )?;
         if !self.tenants.contains_key(name) {
             // Blocking a tenant does not make the caller its owner.
             let made = ChangeRecord {
@@ -131,8 +165,23 @@ impl Access {
         &mut self,
         name: &TenantId,
         record: ChangeRecord,
+        level: Level,
     ) -> Result<(), ChangeError> {
-        self.block_tenant(name, record.clone(), true)?;
+        // SECURITY: the caller could create the tenant again, without its block and its quota.
+        if let Some(row) = self.tenants.get(name).filter(|row| row.deleting.is_none()) {
+            let mut lifted = self.clone();
+            lifted.restrict(
+                Restriction::Block(name),
+                level,
+                row.blocked.as_ref().map(|_| 0),
+                None,
+            )?;
+            for limit in row.quota.keys() {
+                lifted.restrict_quota(name, limit, level, [&row.quota, &BTreeMap::new()])?;
+            }
+            self.remember_tenant(name, row.clone());
+        }
+        self.block_tenant(name, record.clone(), true, Level::Cluster)?;
         if let Some(row) = self.tenants.get_mut(name) {
             row.deleting.get_or_insert(record);
         }
@@ -165,6 +214,7 @@ impl Access {
         delete(&mut self.classes, name);
         self.destroy_keys_of(name);
         self.tenants.remove(name);
+        self.forget_levels(name);
         self.delete_teams_of(name);
         // SECURITY: these roles would apply to a later tenant of the same name.
         let is_own = |grant: &RoleGrant| grant.tenant.as_ref() == Some(name);

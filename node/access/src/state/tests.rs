@@ -20,6 +20,7 @@ fn issuers() -> Issuers {
 
 fn key(operator: &str, expires_ms: u64) -> KeyRow {
     KeyRow {
+        has_lineage: true,
         login: None,
         hash: [1; 32],
         operator: name(operator),
@@ -54,7 +55,9 @@ fn full() -> Access {
     let token = "tok_01h455vb4pex5vsknk084sn02q".parse().unwrap();
     access.revoke_token(token, record()).unwrap();
     let (agent, _) = deployment("acme/one@3").unwrap();
-    access.revoke_agent(&agent, record()).unwrap();
+    access
+        .revoke_agent(&agent, record(), Level::Cluster)
+        .unwrap();
     access.revoke_deployment(&agent, 3, record()).unwrap();
     access.frozen = Some(record());
     access
@@ -112,9 +115,13 @@ fn operator_can_be_reinstated_and_keeps_the_first_revocation() {
 #[test]
 fn tenant_can_be_blocked_and_unblocked() {
     let (mut access, tenant) = (full(), "acme".parse().unwrap());
-    access.block_tenant(&tenant, record(), true).unwrap();
+    access
+        .block_tenant(&tenant, record(), true, Level::Cluster)
+        .unwrap();
     assert!(access.snapshot(issuers()).blocked_tenants.contains(&tenant));
-    access.block_tenant(&tenant, record(), false).unwrap();
+    access
+        .block_tenant(&tenant, record(), false, Level::Cluster)
+        .unwrap();
     assert!(access.snapshot(issuers()).blocked_tenants.is_empty());
     let strange = [("wishes".to_owned(), 1)].into();
     let refused = access.set_tenant(&tenant, strange, record()).unwrap_err();
@@ -200,10 +207,6 @@ fn index_forgets_deleted_rows() {
 #[test]
 fn parts_of_an_export_have_all_rows_and_the_revocations_first() {
     let parts = full().split(1).unwrap();
-    let parts: Vec<Access> = parts
-        .iter()
-        .map(|part| Access::decode(part).unwrap())
-        .collect();
     let first = |has: fn(&Access) -> bool| parts.iter().position(has).unwrap();
     assert!(first(|part| !part.deployments.is_empty()) < first(|part| !part.operators.is_empty()));
     let (mut whole, mut in_parts) = (Access::default(), Access::default());
@@ -221,13 +224,17 @@ fn keys_of_sessions_are_bounded_and_end_with_their_operator() {
     let mut access = full();
     for at in 0..64 {
         let name = name(&format!("session-{at}"));
-        access.add_login(&name, login(2_000 + at)).unwrap();
+        access
+            .add_login(&name, login(2_000 + at), Lineage::default())
+            .unwrap();
     }
-    let denied = access.add_login(&name("one-more"), login(9_000));
+    let denied = access.add_login(&name("one-more"), login(9_000), Lineage::default());
     assert!(matches!(denied, Err(ChangeError::Full { max: 64, .. })));
     let mut later = login(9_000);
     later.made.at_ms = 2_000;
-    access.add_login(&name("later"), later).unwrap();
+    access
+        .add_login(&name("later"), later, Lineage::default())
+        .unwrap();
     assert!(!access.keys.contains_key(&name("session-0")));
 
     access

@@ -55,7 +55,7 @@ const STORED_PREFIX: &str = r"^([^\u0001][\s\S]*)?$";
 const IF_DIGEST: &str = "^(none|sha256:[0-9a-f]{64})$";
 const STATE: &str = "^(running|starting|restarting|stopped|failed|suspended|frozen)$";
 const RESULT: &str = "^(success|denied|failure)$";
-const MESSAGE_STATE: &str = "^(handled|answered|refused|failed|dead-lettered)$";
+const MESSAGE_STATE: &str = "^(handled|answered|unread|refused|failed|dead-lettered)$";
 const RUN_STATE: &str = "^(running|waiting|succeeded|failed|cancelled)$";
 const APPROVAL: &str = r"^msg_[0-7][0-9a-hjkmnp-tv-z]{25}\.[0-9]{1,9}$";
 const DIGEST: &str = "^sha256:[0-9a-f]{64}$";
@@ -130,6 +130,7 @@ const PARAMETERS: &[(&str, &str, &str)] = &[
     ("", "entity", ENTITY),
     ("", "agent", NAME),
     ("list_agents", "cursor", FULL_ADDRESS),
+    ("list_agents", "deployed_by", NAME),
     ("list_cards", "cursor", FULL_ADDRESS),
     ("list_log", "cursor", NUMBER_CURSOR),
     ("list_partitions", "cursor", NUMBER_CURSOR),
@@ -184,6 +185,8 @@ const FIELDS: &[(&str, &str, &str)] = &[
     ("NewEnrollmentToken", "services", NAME),
     ("NewEnrollmentToken", "topics", TOPIC),
     ("CancelRun", "reason", SOURCE),
+    ("CancelRun", "message", SOURCE),
+    ("NewDecision", "message", SOURCE),
     ("NewDecision", "reason", SOURCE),
     ("NewDecision", "digest", DIGEST),
     ("PromiseValue", "content_base64", BASE64),

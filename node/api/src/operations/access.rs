@@ -3,10 +3,10 @@
 #![expect(missing_docs, reason = "the rows describe the paths")]
 
 use caxton_audit::EventType::{
-    AgentRestored, AgentRevoked, CertificateIssued, Frozen, GroupUpdated, KeyCreated, KeyRevoked,
-    OperatorRestored, OperatorRevoked, OperatorUpdated, PasswordChanged, PolicyRemoved,
-    PolicyUpdated, ResourceCreated, ResourceDeleted, SessionOpened, SessionRenewed, TenantBlocked,
-    TenantUnblocked, TenantUpdated, TokenRevoked, Unfrozen,
+    AdminDeleted, AgentRestored, AgentRevoked, CertificateIssued, Frozen, GroupUpdated, KeyCreated,
+    KeyRevoked, OperatorRestored, OperatorRevoked, OperatorUpdated, PasswordChanged, PolicyRemoved,
+    PolicyUpdated, ResourceCreated, SessionOpened, SessionRenewed, TenantBlocked, TenantUnblocked,
+    TenantUpdated, TokenRevoked, Unfrozen,
 };
 use caxton_capabilities::PolicyAction::{
     ClusterAdmin, Freeze, OperatorAdmin, PolicyWrite, Read, Revoke, TenantAdmin, TokenCreate,
@@ -19,11 +19,12 @@ use super::{
 use crate::{
     queries::{PageQuery, ReinstateQuery, RemoveQuery},
     types::{
-        AccessAnswers, AccessQuestions, AccessRevocation, ApiKey, CapabilityToken, ConsoleLink,
-        EvaluatePolicies, Evaluated, Freeze as FreezeState, Incident, NewAccessRevocation,
-        NewApiKey, NewConsoleLink, NewDeployerKey, NewFreeze, NewOperatorCertificate, NewPassword,
-        Operator, OperatorCertificate, OperatorSpec, Policy, PolicyApplied, PolicySpec, Reinstated,
-        SecondFactor, ServiceToken, TeamSpec, Tenant, TenantSpec,
+        AccessAnswers, AccessQuestions, AccessRevocation, ApiKey, CapabilityToken, Consequences,
+        ConsoleLink, EvaluatePolicies, Evaluated, Freeze as FreezeState, Incident,
+        NewAccessRevocation, NewApiKey, NewConsoleLink, NewDeployerKey, NewFreeze,
+        NewOperatorCertificate, NewPassword, NewServiceToken, Operator, OperatorCertificate,
+        OperatorSpec, Policy, PolicyApplied, PolicySpec, Reinstated, SecondFactor, ServiceToken,
+        TeamSpec, Tenant, TenantSpec,
     },
 };
 
@@ -96,9 +97,10 @@ fn access() -> Vec<Operation> {
                  Their tenants stay, without an owner. Their agents keep running, without the authority of their deployer. \
                  The name is never used again.")
             .needs(OperatorAdmin, Target::Operator)
-            .changes(&[ResourceDeleted])
+            .changes(&[AdminDeleted])
             .at(Responder::Leader)
             .status(204, "The operator was deleted")
+            .json::<Consequences>(200, "The operator was deleted, and had created credentials, agents or grants")
             .status(409, "The owner cannot be deleted, or this node does not lead the cluster"),
         post("add_deployer_key", DEPLOYER_KEYS)
             .doc("Adds a key with which the operator signs deployments.")
@@ -140,11 +142,14 @@ fn access() -> Vec<Operation> {
             .status(422, "The certificate request is invalid, or a value is out of bounds"),
         post("make_service_token", SERVICE_TOKENS)
             .doc("Issues a service token to the caller, valid for 15 minutes.\n\n\
-                 The token has the rights of the credential that requested it. To renew the token, \
+                 The token has the rights of the credential that requested it, or only those in `scopes`, and ends with that credential. To renew the token, \
                  call this operation with it. A restart of the node invalidates it.")
             .access(Access::Authenticated)
             .changes(&[SessionOpened, SessionRenewed])
-            .json::<ServiceToken>(201, "The token"),
+            .optional_body::<NewServiceToken>()
+            .json::<ServiceToken>(201, "The token")
+            .status(403, "The caller's credential does not cover the scopes")
+            .status(422, "A scope is invalid"),
         put("set_password", OPERATOR_PASSWORD)
             .doc("Sets the password of an operator, with a new secret for one-time codes.\n\n\
                  The sessions of the console that a password or the identity provider has opened \
@@ -186,7 +191,8 @@ fn access() -> Vec<Operation> {
             .page::<ApiKey>("A page of keys, by name"),
         post("make_api_key", API_KEYS)
             .doc("Creates an API key.\n\n\
-                 Only this response contains the secret key.")
+                 Only this response contains the secret key. Unless it is `lasting`, the key ends with the caller's credential, \
+                 and is valid neither longer nor from other networks.")
             .access(Access::OneOf(&[TokenCreate, OperatorAdmin]))
             .changes(&[KeyCreated])
             .at(Responder::Leader)
@@ -206,7 +212,8 @@ fn access() -> Vec<Operation> {
             .json::<Tenant>(200, "The tenant"),
         put("set_tenant", TENANT)
             .doc("Creates or updates a tenant.\n\n\
-                 `quota` replaces all quotas, and `change` only those that it names.")
+                 `quota` replaces all quotas, and `change` only those that it names. A quota that was set at a higher level than the \
+                 caller's can only be lowered.")
             .needs(TenantAdmin, Target::Tenant)
             .changes(&[TenantUpdated])
             .at(Responder::Leader)
@@ -220,7 +227,7 @@ fn access() -> Vec<Operation> {
                  It is blocked at once, and has the state `deleting` until every member has erased its data. \
                  Its owner needs `tenant-admin` on it, and any other caller `cluster-admin`.")
             .access(Access::OneOf(&[TenantAdmin, ClusterAdmin]))
-            .changes(&[ResourceDeleted])
+            .changes(&[AdminDeleted])
             .at(Responder::Leader)
             .json::<Tenant>(202, "The tenant is being deleted")
             .status(409, READ_ONLY),
@@ -261,7 +268,7 @@ fn access() -> Vec<Operation> {
             .json::<Tenant>(200, "The tenant is blocked")
             .status(409, READ_ONLY),
         delete("unblock_tenant", TENANT_BLOCK)
-            .doc("Unblocks a tenant.")
+            .doc("Unblocks a tenant, unless the block was set at a higher level than the caller's.")
             .needs(Freeze, Target::Tenant)
             .changes(&[TenantUnblocked])
             .at(Responder::Leader)

@@ -3,8 +3,8 @@
 #![expect(missing_docs, reason = "the rows describe the paths")]
 
 use caxton_audit::EventType::{
-    CertificateRevoked, CertificateRotated, ConfigurationChanged, MemberRemoved, OperatorUpdated,
-    ResourceCreated, ResourceDeleted, ResourceUpdated,
+    AdminCreated, AdminDeleted, AdminUpdated, BackupRestored, CertificateRevoked,
+    CertificateRotated, ConfigurationChanged, MemberRemoved, OperatorUpdated,
 };
 use caxton_capabilities::PolicyAction::{CertificateRotate, ClusterAdmin, Operate, Read, Revoke};
 
@@ -94,7 +94,7 @@ fn cluster() -> Vec<Operation> {
                  from the cluster, or its files are gone or damaged.",
             )
             .needs(ClusterAdmin, Target::Cluster)
-            .changes(&[ResourceUpdated])
+            .changes(&[AdminUpdated])
             .at(Responder::Leader)
             .json::<Recovery>(200, "The partitions that begin again"),
         get("take_backup", BACKUP)
@@ -104,7 +104,7 @@ fn cluster() -> Vec<Operation> {
                  The response is not encrypted. If it ends early, the backup has failed.",
             )
             .needs(ClusterAdmin, Target::Cluster)
-            .records(&[ResourceCreated])
+            .records(&[AdminCreated])
             .at(Responder::Leader)
             .query::<crate::queries::BackupQuery>()
             .raw(Content::Bytes("application/octet-stream"), "The backup")
@@ -115,7 +115,7 @@ fn cluster() -> Vec<Operation> {
         post("restore", RESTORE)
             .doc("Performs one step of a restore. Agents start only with the last one.")
             .needs(ClusterAdmin, Target::Cluster)
-            .changes(&[ResourceCreated, OperatorUpdated])
+            .changes(&[BackupRestored, OperatorUpdated])
             .at(Responder::Leader)
             .timeout(Timeout::Compilation)
             .raw_body(
@@ -154,14 +154,14 @@ fn cluster() -> Vec<Operation> {
                  is refused. If no other node can lead one of its partitions, it begins and fails.",
             )
             .needs(Operate, Target::Node)
-            .changes(&[ResourceUpdated])
+            .changes(&[AdminUpdated])
             .at(Responder::Node)
             .status(204, "The node runs no agents, and accepts no new ones")
             .status(409, "Agents still run on the node"),
         delete("undrain_named_node", NODE_DRAIN)
             .doc("Ends the drain of a node.")
             .needs(Operate, Target::Node)
-            .changes(&[ResourceUpdated])
+            .changes(&[AdminUpdated])
             .at(Responder::Node)
             .status(204, "The node accepts new agents"),
         get("get_authority", AUTHORITY)
@@ -251,7 +251,7 @@ fn cluster() -> Vec<Operation> {
                  Only this response contains the secret token.",
             )
             .needs(ClusterAdmin, Target::Cluster)
-            .changes(&[ResourceCreated])
+            .changes(&[AdminCreated])
             .at(Responder::Leader)
             .body::<NewJoinToken>()
             .json::<JoinToken>(201, "The token with its secret")
@@ -263,7 +263,7 @@ fn cluster() -> Vec<Operation> {
                  Nodes that joined with the token remain members.",
             )
             .needs(ClusterAdmin, Target::Cluster)
-            .changes(&[ResourceDeleted])
+            .changes(&[AdminDeleted])
             .at(Responder::Leader)
             .limit(LimitClass::Emergency)
             .parameter("id", "Id of the token")

@@ -2,7 +2,7 @@
 
 #![expect(missing_docs, reason = "the rows describe the paths")]
 
-use caxton_audit::EventType::{ResourceCreated, ResourceDeleted, ResourceRead, ResourceUpdated};
+use caxton_audit::EventType::{AdminCreated, AdminDeleted, AdminUpdated, ResourceRead};
 use caxton_capabilities::{
     ExternalKind,
     PolicyAction::{Configure, Read, Register},
@@ -63,7 +63,7 @@ fn secrets() -> Vec<Operation> {
                  action `secret-read`, because the caller binds a value that they have not given.",
             )
             .access(Access::OneOf(&[Register, Configure]))
-            .changes(&[ResourceCreated, ResourceUpdated])
+            .changes(&[AdminCreated, AdminUpdated])
             .at(Responder::Leader)
             .with_secret()
             .body::<NewSecret>()
@@ -72,7 +72,7 @@ fn secrets() -> Vec<Operation> {
         delete("delete_secret", SECRET)
             .doc("Deletes a secret. Agents, models, tools, databases and webhooks cannot use it from now on.")
             .needs(Configure, Target::External(ExternalKind::Secret))
-            .changes(&[ResourceDeleted])
+            .changes(&[AdminDeleted])
             .at(Responder::Leader)
             .limit(LimitClass::Emergency)
             .status(204, "The secret was deleted")
@@ -85,7 +85,7 @@ fn secrets() -> Vec<Operation> {
                  valid.",
             )
             .needs(Configure, Target::External(ExternalKind::Secret))
-            .changes(&[ResourceUpdated])
+            .changes(&[AdminUpdated])
             .at(Responder::Leader)
             .with_secret()
             .body::<SecretRotation>()
@@ -94,7 +94,7 @@ fn secrets() -> Vec<Operation> {
         put("grant_secret", SECRET_GRANT)
             .doc("Lets an agent use the placeholder of a secret.")
             .needs(Configure, Target::External(ExternalKind::Secret))
-            .changes(&[ResourceUpdated])
+            .changes(&[AdminUpdated])
             .at(Responder::Leader)
             .parameter("grantee", "Name of an agent of the tenant, or `*` for all")
             .json::<Secret>(200, "The secret")
@@ -102,7 +102,7 @@ fn secrets() -> Vec<Operation> {
         delete("revoke_secret", SECRET_GRANT)
             .doc("Revokes the grant of a secret. The agent's next use is refused.")
             .needs(Configure, Target::External(ExternalKind::Secret))
-            .changes(&[ResourceUpdated])
+            .changes(&[AdminUpdated])
             .at(Responder::Leader)
             .limit(LimitClass::Emergency)
             .parameter("grantee", "Name of an agent of the tenant, or `*` for all")
@@ -129,7 +129,7 @@ fn models() -> Vec<Operation> {
                  its secret. The server is not called.",
             )
             .access(Access::OneOf(&[Register, Configure]))
-            .changes(&[ResourceCreated, ResourceUpdated])
+            .changes(&[AdminCreated, AdminUpdated])
             .at(Responder::Leader)
             .body::<NewModel>()
             .json::<Model>(200, "The model")
@@ -137,7 +137,7 @@ fn models() -> Vec<Operation> {
         delete("delete_model", MODEL)
             .doc("Deletes a model.")
             .needs(Configure, Target::External(ExternalKind::Model))
-            .changes(&[ResourceDeleted])
+            .changes(&[AdminDeleted])
             .at(Responder::Leader)
             .status(204, "The model was deleted")
             .status(409, CHANGED),
@@ -170,7 +170,7 @@ fn tools() -> Vec<Operation> {
                  node's configuration file; the API cannot define one.",
             )
             .access(Access::OneOf(&[Register, Configure]))
-            .changes(&[ResourceCreated, ResourceUpdated])
+            .changes(&[AdminCreated, AdminUpdated])
             .at(Responder::Leader)
             .timeout(Timeout::Work)
             .body::<NewToolServer>()
@@ -179,7 +179,7 @@ fn tools() -> Vec<Operation> {
         delete("delete_tool", TOOL)
             .doc("Deletes a server of tools.")
             .needs(Configure, Target::External(ExternalKind::Tool))
-            .changes(&[ResourceDeleted])
+            .changes(&[AdminDeleted])
             .at(Responder::Leader)
             .timeout(Timeout::Work)
             .status(204, "The server of tools was deleted")
@@ -190,7 +190,7 @@ fn tools() -> Vec<Operation> {
                  were shown.",
             )
             .needs(Configure, Target::External(ExternalKind::Tool))
-            .changes(&[ResourceUpdated])
+            .changes(&[AdminUpdated])
             .at(Responder::Leader)
             .timeout(Timeout::Work)
             .body::<ToolApproval>()
@@ -219,7 +219,7 @@ fn databases() -> Vec<Operation> {
                  `caxton_calls` in a database of PostgreSQL that is not read-only.",
             )
             .access(Access::OneOf(&[Register, Configure]))
-            .changes(&[ResourceCreated, ResourceUpdated])
+            .changes(&[AdminCreated, AdminUpdated])
             .at(Responder::Leader)
             .timeout(Timeout::Work)
             .body::<NewDatabase>()
@@ -228,7 +228,7 @@ fn databases() -> Vec<Operation> {
         delete("delete_database", DATABASE)
             .doc("Removes a database from the cluster. Its server and its data stay as they are.")
             .needs(Configure, Target::External(ExternalKind::Database))
-            .changes(&[ResourceDeleted])
+            .changes(&[AdminDeleted])
             .at(Responder::Leader)
             .limit(LimitClass::Emergency)
             .status(204, "The database was removed")
@@ -250,7 +250,7 @@ fn hooks() -> Vec<Operation> {
                  its agent, and to `execute` its secret.",
             )
             .access(Access::OneOf(&[Register, Configure]))
-            .changes(&[ResourceCreated, ResourceUpdated])
+            .changes(&[AdminCreated, AdminUpdated])
             .at(Responder::Leader)
             .body::<NewHook>()
             .json::<Hook>(200, "The webhook")
@@ -258,7 +258,7 @@ fn hooks() -> Vec<Operation> {
         delete("delete_hook", HOOK)
             .doc("Deletes a webhook.")
             .needs(Configure, Target::External(ExternalKind::Hook))
-            .changes(&[ResourceDeleted])
+            .changes(&[AdminDeleted])
             .at(Responder::Leader)
             .limit(LimitClass::Emergency)
             .status(204, "The webhook was deleted")

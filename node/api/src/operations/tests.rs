@@ -57,7 +57,7 @@ fn paths_have_the_parameters_of_their_target_and_responder() {
 fn backup_is_a_read_with_an_audit_event() {
     let backup = find("GET", paths::BACKUP).unwrap();
     assert_eq!(backup.effect, Effect::Read);
-    assert_eq!(backup.events(), [EventType::ResourceCreated]);
+    assert_eq!(backup.events(), [EventType::AdminCreated]);
 }
 
 #[test]

@@ -72,7 +72,7 @@ pub struct NewDeployerKey {
 pub struct NewOperatorCertificate {
     /// Certificate request (PKCS #10) in PEM form. Only its public key is used: ML-DSA-87 or P-384.
     pub request: String,
-    /// Lifetime in seconds, from an hour to 100 days; absent: 30 days.
+    /// Lifetime in seconds, from an hour to 100 days; absent: 30 days, or until the caller's credential expires.
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
@@ -80,6 +80,9 @@ pub struct NewOperatorCertificate {
     )]
     #[cfg_attr(test, schema(minimum = 3_600, maximum = 8_640_000))]
     pub ttl_s: Option<u64>,
+    /// Make it independent of the caller's credential, which it otherwise cannot outlive. Needs `operator-admin`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lasting: bool,
 }
 
 /// A client certificate of an operator.
@@ -112,7 +115,7 @@ pub struct ApiKey {
     pub scopes: Vec<String>,
     /// Networks from which the key is accepted, in CIDR form; empty: every network.
     pub networks: Vec<String>,
-    /// `active`, `expired` or `revoked`.
+    /// `active`, `expired`, or `revoked`, also with one of `ends_with`.
     pub state: String,
     /// When the key was created.
     pub created_at: String,
@@ -127,6 +130,12 @@ pub struct ApiKey {
     /// Whether the key stands for a session of the console, which a password or the identity provider has opened.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_session: bool,
+    /// The operators, keys and certificates whose revocation ends the key, such as `key:laptop`. The last one created it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ends_with: Vec<String>,
+    /// Those that created it or its sources, and whose revocation only lists it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub outlasts: Vec<String>,
 }
 
 /// An API key to create.
@@ -145,11 +154,12 @@ pub struct NewApiKey {
     #[serde(default)]
     #[cfg_attr(test, schema(max_items = 32))]
     pub scopes: Vec<String>,
-    /// Networks from which the key is accepted: `192.0.2.0/24`, `2001:db8::/32`. Empty: every network. At most 32.
+    /// Networks from which the key is accepted: `192.0.2.0/24`, `2001:db8::/32`. Empty: those of the caller's
+    /// credential. At most 32.
     #[serde(default)]
     #[cfg_attr(test, schema(max_items = 32))]
     pub networks: Vec<String>,
-    /// Lifetime in seconds, from a minute to ten years; absent: 90 days.
+    /// Lifetime in seconds, from a minute to ten years; absent: 90 days, or until the caller's credential expires.
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
@@ -157,6 +167,20 @@ pub struct NewApiKey {
     )]
     #[cfg_attr(test, schema(minimum = 60, maximum = 315_360_000))]
     pub ttl_s: Option<u64>,
+    /// Make it independent of the caller's credential, which it otherwise cannot outlive. Needs `operator-admin`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lasting: bool,
+}
+
+/// A service token to create.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct NewServiceToken {
+    /// Scopes as those of an API key, which the caller's credential must cover. Empty: those of that credential. At most 32.
+    #[serde(default)]
+    #[cfg_attr(test, schema(max_items = 32))]
+    pub scopes: Vec<String>,
 }
 
 /// A service token, valid for 15 minutes.
@@ -169,6 +193,8 @@ pub struct ServiceToken {
     pub expires_at: String,
     /// When the token should be renewed.
     pub renew_at: String,
+    /// Scopes, `ACTION PATTERN`; empty: all rights of the operator.
+    pub scopes: Vec<String>,
 }
 
 /// A tenant.
@@ -185,7 +211,8 @@ pub struct Tenant {
     /// Quotas, for what is limited: `agents`, `memory_bytes`, `in_flight_bytes`, `storage_bytes`, `messages_per_s`,
     /// `cpu_ms_per_s`, `secret_bytes`.
     pub quota: BTreeMap<String, u64>,
-    /// Current use on this node, by the names of the quotas.
+    /// What each quota counts now. `agents`, `memory_bytes` (the sum of their memory limits) and `secret_bytes` are those of the
+    /// whole cluster, and the others those of this node.
     pub usage: BTreeMap<String, u64>,
     /// The roles that groups have in it, each as `GROUP ROLE`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -261,7 +288,8 @@ pub struct Policy {
 pub struct PolicySpec {
     /// The policies, in Cedar, each with `@id("its-name")`.
     pub text: String,
-    /// Apply only if this is the current version; 0: the document does not exist yet.
+    /// Apply only if this is the current version; 0: the document does not exist yet. It is not compared if the text is the
+    /// one in force.
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
@@ -410,6 +438,40 @@ pub struct AccessRevocation {
     /// lists.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub awaited: Vec<String>,
+    /// What that means for the things that it has created. Only in the response to the revocation.
+    #[serde(default, skip_serializing_if = "Consequences::is_empty")]
+    pub consequences: Consequences,
+}
+
+/// What the revocation or deletion of an operator, key or certificate means for the things that it has created.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+pub struct Consequences {
+    /// The credentials that end with it, such as `API key spare`.
+    pub ended: Vec<String>,
+    /// The lasting credentials, agents, nodes and grants that stay, and need a review.
+    pub remaining: Vec<String>,
+}
+
+impl Consequences {
+    /// Whether it has created nothing.
+    #[must_use]
+    pub const fn is_empty(&self) -> bool {
+        self.ended.is_empty() && self.remaining.is_empty()
+    }
+
+    /// The end of the effect of a dry run.
+    #[must_use]
+    pub fn clauses(&self) -> String {
+        let lists = [
+            ("this also ends", &self.ended),
+            ("these stay in force:", &self.remaining),
+        ];
+        let lists = lists.into_iter().filter(|(_, list)| !list.is_empty());
+        lists
+            .map(|(start, list)| format!("; {start} {}", list.join(", ")))
+            .collect()
+    }
 }
 
 impl AccessRevocation {

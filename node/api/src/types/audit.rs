@@ -22,9 +22,16 @@ pub struct AuditLine {
     /// Who caused the event.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub actor: Option<String>,
-    /// The action, and the request that caused it.
+    /// The action, as one verb.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub action: Option<String>,
+    /// The request that caused it: its method, and the pattern of its path.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub request: Option<String>,
+    /// For a deployment or rollback: the `version`, with its `program`, `rights` and `limits`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schema(value_type = Option<Object>))]
+    pub details: Option<serde_json::Value>,
     /// The resource concerned.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub resource: Option<String>,
@@ -87,6 +94,22 @@ pub struct AuditHead {
     /// The roots of the complete subtrees of the deleted records, the largest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub peaks: Vec<String>,
+    /// What the node found when it last read its whole log. Absent while it does so for the first time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verification: Option<AuditVerification>,
+}
+
+/// The result of a node's comparison of its stored records with what it has signed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+pub struct AuditVerification {
+    /// When the node began to read them.
+    pub at: String,
+    /// Number of records that are those which it has signed.
+    pub size: u64,
+    /// The first difference, or why the files cannot be read. Absent if the log is intact.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub finding: Option<String>,
 }
 
 /// The newest checkpoint that a witness cosigned.

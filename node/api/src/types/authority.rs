@@ -225,4 +225,7 @@ pub struct RevokedCertificate {
     pub reason: String,
     /// `revoked`, or `revoked before` if the certificate was already on the revocation list.
     pub outcome: String,
+    /// What that means for the things that it has created. Only in the response to the revocation.
+    #[serde(default, skip_serializing_if = "super::Consequences::is_empty")]
+    pub consequences: super::Consequences,
 }

@@ -149,6 +149,9 @@ pub struct NewJoinToken {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(test, schema(max_items = 8))]
     pub hosts: Vec<String>,
+    /// Make it independent of the caller's credential, which it otherwise cannot outlive. Needs `operator-admin`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lasting: bool,
 }
 
 /// A join token.

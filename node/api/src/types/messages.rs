@@ -319,12 +319,12 @@ pub struct TracedMessage {
     pub version: Option<u64>,
     /// Delivery attempts so far.
     pub attempts: u32,
-    /// `accepted`, `started`, `handled`, `answered`, `refused`, `failed` or `dead-lettered`.
+    /// `accepted`, `started`, `handled`, `answered`, `refused`, `failed`, `dead-lettered`, or `unread` for a reply that no request waited for.
     pub state: String,
     /// Reason, if the message was refused, failed or became a dead letter.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// The kind of that reason, such as `denied`, `trap` or `nobody-waits`.
+    /// The kind of that reason, such as `denied` or `trap`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fault: Option<String>,
     /// The content, with `content=true` and for callers who may read it; absent if it is empty or was not kept.

@@ -211,7 +211,7 @@ fn question(event: &AuditLine) -> Option<AccessQuestion> {
         .event_type
         .as_ref()
         .filter(|kind| kind.starts_with("authorization."))?;
-    let action = event.action.as_ref()?.split(' ').next()?;
+    let action = event.action.as_ref()?;
     Some(AccessQuestion {
         // No policy applies to the local socket.
         principal: event
@@ -251,20 +251,10 @@ mod tests {
             ..AuditLine::default()
         };
         let events = [
-            event(
-                "authorization.allow",
-                "operator:ada",
-                "stop POST /stop",
-                "1",
-            ),
-            event(
-                "authorization.deny",
-                "operator:ada",
-                "stop POST /stop via node-2",
-                "2",
-            ),
-            event("agent.stopped", "operator:ada", "stop POST /stop", "3"),
-            event("authorization.allow", "local:0", "read GET /", "4"),
+            event("authorization.allow", "operator:ada", "stop", "1"),
+            event("authorization.deny", "operator:ada", "stop", "2"),
+            event("agent.stopped", "operator:ada", "stop", "3"),
+            event("authorization.allow", "local:0", "read", "4"),
             event("authorization.deny", "acme/one", "message.send", "5"),
         ];
         let flow = |sender: &str| Flow {

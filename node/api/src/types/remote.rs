@@ -57,6 +57,9 @@ pub struct NewEnrollmentToken {
     )]
     #[cfg_attr(test, schema(minimum = 60, maximum = 31_536_000))]
     pub expires_in_s: Option<u64>,
+    /// Make it independent of the caller's credential, which it otherwise cannot outlive. Needs `operator-admin`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lasting: bool,
 }
 
 /// A token with which devices enrol as remote agents.

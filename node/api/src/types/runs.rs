@@ -103,7 +103,7 @@ pub struct RunCancellation {
     pub by: String,
     /// When it was requested.
     pub at: String,
-    /// The given reason; it can be empty.
+    /// What the program and the sender were told: the `message` of the request, or the node's reason. It can be empty.
     pub reason: String,
     /// Whether the run ends without compensating.
     pub force: bool,
@@ -114,9 +114,12 @@ pub struct RunCancellation {
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct CancelRun {
-    /// One line of at most 200 characters, for the program, the sender and the audit log.
+    /// An internal note for the audit log: one line of at most 200 characters.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
+    /// One such line for the program and the sender.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub message: Option<String>,
     /// End the run at once, without letting the program compensate.
     #[serde(default)]
     pub force: bool,
@@ -167,6 +170,9 @@ pub struct Approval {
     /// The decisions so far.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub decisions: Vec<ApprovalDecision>,
+    /// Refusals of earlier calls of this run to the same target, such as before a replay. Only a single approval has them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub earlier_refusals: Vec<EarlierRefusal>,
     /// The whole request without the values of secrets, if it is UTF-8 text.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub content: Option<String>,
@@ -208,8 +214,49 @@ pub struct ApprovalDecision {
     pub at: String,
     /// `false` for a refusal.
     pub approved: bool,
-    /// The given reason; it can be empty.
+    /// The internal note. It is empty if none was given, and for callers who may not approve.
     pub reason: String,
+    /// The message for the program and the sender.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub message: String,
+}
+
+/// The refusal of an earlier call of the same run.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+pub struct EarlierRefusal {
+    /// The id of its approval.
+    pub approval: String,
+    /// Whether that call had the same digest.
+    pub same_content: bool,
+    /// The operator.
+    pub by: String,
+    /// The time of the refusal.
+    pub at: String,
+    /// The internal note; it can be empty.
+    pub reason: String,
+}
+
+impl std::fmt::Display for EarlierRefusal {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Self {
+            approval,
+            by,
+            at,
+            reason,
+            ..
+        } = self;
+        let call = if self.same_content {
+            "this same call"
+        } else {
+            "a call to this target with another content"
+        };
+        let colon = if reason.is_empty() { "" } else { ": " };
+        write!(
+            f,
+            "{by} has refused {call} before, as {approval} at {at}{colon}{reason}"
+        )
+    }
 }
 
 /// A request to approve or refuse a held call.
@@ -217,9 +264,12 @@ pub struct ApprovalDecision {
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct NewDecision {
-    /// One line of at most 200 characters, for the audit log. The program receives that of a refusal.
+    /// An internal note for the audit log and other approvers: one line of at most 200 characters.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
+    /// Only for a refusal: one such line for the program, which may pass it on to the sender.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub message: Option<String>,
     /// Decide only if the call has this digest.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub digest: Option<String>,

@@ -20,14 +20,16 @@ use caxton_audit::{
     Origin, ReadLogError, Reader, Record, SegmentError, SignedCheckpoint,
     export::{self, Form},
 };
-use caxton_environment::outbound::ConnectorError;
+use caxton_environment::{jobs::Job, outbound::ConnectorError};
 
 pub(crate) use syslog::Receiver;
 use tokio::{sync::watch, task::spawn_blocking, time::sleep};
 use tokio_util::sync::CancellationToken;
 
-use caxton_config::ExportTo;
+use caxton_config::{Export, ExportForm, ExportTo};
 use caxton_files::durable;
+
+use super::{Audit, Hold};
 
 /// File with the export position of a syslog receiver: the sequence number of the next line.
 pub(crate) const POSITION: &str = "audit.exported";
@@ -92,6 +94,18 @@ enum SessionError {
     Stopping,
 }
 
+impl SessionError {
+    /// The text without paths and host names.
+    fn public_text(&self) -> String {
+        match self {
+            Self::Network(error) => format!("sending to the receiver failed: {}", error.kind()),
+            Self::File(error) => format!("writing to the file failed: {}", error.kind()),
+            Self::Keep(_) => "the export position cannot be saved".to_owned(),
+            other => other.to_string(),
+        }
+    }
+}
+
 /// The target of an export.
 pub(crate) enum Target {
     Syslog(Receiver),
@@ -129,6 +143,55 @@ pub struct Exporter {
     pub(crate) form: Form,
     pub(crate) target: Arc<Target>,
     pub(crate) checkpoint: watch::Receiver<Arc<SignedCheckpoint>>,
+    pub(crate) hold: Hold,
+    pub(crate) job: Job,
+}
+
+/// Checks that events can be exported to this target, as far as the files of this machine show.
+///
+/// # Errors
+/// The receiver's CA certificate cannot be read.
+pub fn check_export(to: &Export) -> Result<(), StartExportError> {
+    match &to.to {
+        ExportTo::Syslog { address, ca } => Receiver::new(address, ca).map(drop),
+        ExportTo::File(_) => Ok(()),
+    }
+}
+
+impl Audit {
+    /// The exporter to a configured receiver or file; `is_only` if there is no other target.
+    ///
+    /// # Errors
+    /// The receiver's CA certificate cannot be read.
+    pub fn exporter(
+        &self,
+        data: &Path,
+        to: &Export,
+        is_only: bool,
+    ) -> Result<Exporter, StartExportError> {
+        let (name, target) = match &to.to {
+            ExportTo::Syslog { address, ca } => (
+                "audit-export-syslog",
+                Target::Syslog(Receiver::new(address, ca)?),
+            ),
+            ExportTo::File(path) => ("audit-export-file", Target::File(path.clone())),
+        };
+        Ok(Exporter {
+            folder: self.folder.clone(),
+            position: position(data, &to.to, is_only),
+            origin: self.checkpoint().checkpoint().origin.clone(),
+            form: match to.format {
+                ExportForm::Syslog => Form::Line,
+                ExportForm::Ndjson => Form::Ndjson,
+                ExportForm::Ocsf => Form::Ocsf,
+                ExportForm::Nested => Form::Nested,
+            },
+            target: Arc::new(target),
+            checkpoint: self.checkpoint.clone(),
+            hold: self.hold(),
+            job: self.environment.job(name),
+        })
+    }
 }
 
 impl fmt::Debug for Exporter {
@@ -148,8 +211,8 @@ impl Exporter {
     async fn forward(mut self) {
         let mut next = self.kept();
         let mut pause = PAUSE_FIRST;
-        let mut is_reported = false;
         loop {
+            self.hold.release_before(next);
             let size = self.checkpoint.borrow_and_update().checkpoint().size;
             if next >= size {
                 if self.checkpoint.changed().await.is_err() {
@@ -158,18 +221,18 @@ impl Exporter {
                 sleep(GATHER).await;
                 continue;
             }
+            self.job.begin(size - next);
             match self.session(next, size).await {
                 Ok(reached) => {
-                    if is_reported {
+                    if self.job.succeed(size.saturating_sub(reached)) {
                         tracing::info!(sequence = reached, "audit log export has resumed");
                     }
-                    (next, pause, is_reported) = (reached, PAUSE_FIRST, false);
+                    (next, pause) = (reached, PAUSE_FIRST);
                 }
                 Err(error) => {
-                    if !is_reported {
+                    if self.job.fail(error.public_text(), size - next) {
                         tracing::warn!(%error, sequence = next, "audit log export failed and will be retried");
                     }
-                    is_reported = true;
                     sleep(pause).await;
                     pause = (pause * 2).min(PAUSE_MAX);
                 }

@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use caxton_audit::{AuditKey, KeyKind, Log, Opened, Origin};
+use caxton_audit::{AuditKey, KeyKind, Log, Opened, Origin, Retention};
 
 use super::{Owner, StartAuditError};
 use caxton_files::durable;
@@ -22,14 +22,12 @@ const WITNESS_PUBLIC: &str = "audit.witness.pub";
 /// The file of a key has one line.
 const KEY_BYTES_MAX: usize = 4_096;
 
-const DAY_MS: i64 = 24 * 60 * 60 * 1_000;
-
 /// The folder and the keys of a node's audit log.
 pub(super) struct AuditFiles {
     pub(super) folder: PathBuf,
     data: PathBuf,
     pub(super) origin: Origin,
-    text_age_ms: Option<i64>,
+    retention: Retention,
 }
 
 impl AuditFiles {
@@ -41,7 +39,7 @@ impl AuditFiles {
             folder: data.join(FOLDER),
             data: data.to_owned(),
             origin,
-            text_age_ms: owner.retention_days.map(|days| i64::from(days) * DAY_MS),
+            retention: owner.retention,
         };
         files.key()?;
         Ok(files)
@@ -65,7 +63,7 @@ impl AuditFiles {
             folder: self.folder.clone(),
             source,
         })?;
-        log.set_text_age(self.text_age_ms);
+        log.set_retention(self.retention);
         if let Some(repair) = &opened.repair {
             tracing::warn!(%repair, "the audit log was repaired");
         }

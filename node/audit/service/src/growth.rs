@@ -19,10 +19,10 @@ pub(super) struct Growth {
 }
 
 impl Growth {
-    pub(super) fn new(size: u64, retention_days: Option<u32>) -> Self {
+    pub(super) fn new(size: u64, retention_days: u32) -> Self {
         Self {
             sizes: [(Duration::ZERO, size)].into(),
-            retention_days: retention_days.unwrap_or(365).into(),
+            retention_days: retention_days.into(),
         }
     }
 
@@ -64,14 +64,14 @@ mod tests {
             let bytes = growth.month_bytes(Duration::from_secs(100), 0, held);
             assert_eq!(bytes, expected_days * day * EVENT_DISK_BYTES);
         };
-        check(None, day, 30);
-        check(Some(7), day, 8);
-        check(Some(7), 9 * day, 0);
+        check(365, day, 30);
+        check(7, day, 8);
+        check(7, 9 * day, 0);
     }
 
     #[test]
     fn burst_is_forgotten_after_ten_minutes() {
-        let mut growth = Growth::new(0, None);
+        let mut growth = Growth::new(0, 365);
         let mut at = |seconds| growth.month_bytes(Duration::from_secs(seconds), 0, 50_000);
         assert!(at(10) > at(300));
         assert_eq!(at(610), 0);

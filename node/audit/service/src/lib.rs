@@ -3,7 +3,8 @@
 //! `audit.messages: background` or `summary` are permitted messages accepted before (`messages`).
 //!
 //! `runs` records approvals and the ends of runs, and `receipt` defines the statement of a run.
-//! `export` forwards the log to a receiver, and `follower` reads new events. The crate `caxton_audit` defines events, their format on disk and their
+//! `export` forwards the log to a receiver, `holds` keeps what is not exported yet, `verification` reads the log back,
+//! and `follower` reads new events. The crate `caxton_audit` defines events, their format on disk and their
 //! verification.
 #![forbid(unsafe_code)]
 #![expect(missing_docs, reason = "a name that needs no comment has none")]
@@ -12,6 +13,7 @@ pub mod export;
 mod files;
 pub mod follower;
 mod growth;
+mod holds;
 mod messages;
 pub mod observer;
 mod queue;
@@ -19,6 +21,7 @@ pub mod receipt;
 pub mod runs;
 mod summaries;
 mod upkeep;
+mod verification;
 mod writer;
 
 use std::{
@@ -34,19 +37,23 @@ use std::{
 
 use caxton_actors::ports::unix_ms;
 use caxton_audit::{
-    AuditKey, Ending, Event, EventType, OpenLogError, Recorder, Reopen, Severity, SignedCheckpoint,
-    Text, Timestamp, VerifierKey, export::Form,
+    AuditKey, Category, Ending, Event, EventType, OpenLogError, Recorder, Reopen, Retention,
+    Severity, SignedCheckpoint, Text, Timestamp, VerifierKey,
 };
-use caxton_config::{self, ExportForm, ExportTo};
+use caxton_config::Config;
 use caxton_environment::Environment;
-use export::{Exporter, Receiver, StartExportError, Target};
+pub use export::check_export;
 use files::AuditFiles;
 pub use files::witness_name;
 use growth::Growth;
+pub use holds::Hold;
+use holds::Holds;
 use messages::{Gap, MessageEvents};
 use queue::PendingEvents;
 use tokio::sync::{oneshot, watch};
 use upkeep::UpkeepThread;
+pub use verification::Verification;
+use verification::Verifier;
 use writer::{BackgroundMessages, Schedule, Writer};
 
 use caxton_files::FileError;
@@ -127,6 +134,9 @@ pub struct Audit {
     /// The same time, in milliseconds since the Unix epoch.
     started_ms: u64,
     growth: Mutex<Growth>,
+    holds: Arc<Holds>,
+    verification: watch::Receiver<Option<Verification>>,
+    stop_verifier: SyncSender<()>,
     ended: watch::Receiver<()>,
 }
 
@@ -150,8 +160,7 @@ impl fmt::Debug for Audit {
 pub struct Owner<'a> {
     /// `spiffe://<trust domain>/node/<name>`.
     pub id: &'a str,
-    /// Days after which the text of every event is erased; by default this depends on the event's kind.
-    pub retention_days: Option<u32>,
+    pub retention: Retention,
 }
 
 impl Owner<'_> {
@@ -180,6 +189,16 @@ impl Audit {
         let (ending, ended) = watch::channel(());
         let pending = Arc::<PendingEvents>::default();
         let messages = Arc::new(MessageEvents::new(data));
+        let (result, verification) = watch::channel(None);
+        let verifier = Verifier {
+            folder: log_files.folder.clone(),
+            key: log.verifier(),
+            checkpoint: checkpoint_now.clone(),
+            environment: Arc::clone(environment),
+            result,
+        };
+        // Nearly all events are decisions on messages.
+        let days = owner.retention.days(Category::Authorization);
         let audit = Arc::new(Self {
             node: node.to_owned(),
             folder: log_files.folder.clone(),
@@ -193,14 +212,18 @@ impl Audit {
             gap_s: AtomicU64::new(0),
             begun: Environment::instant(),
             started_ms: unix_ms(environment.now()),
-            growth: Mutex::new(Growth::new(log.size(), owner.retention_days)),
+            growth: Mutex::new(Growth::new(log.size(), days)),
+            holds: Arc::default(),
+            verification,
+            stop_verifier: verifier.start().map_err(|_no_thread| Unaudited::Closed)?,
             ended,
         });
         let window_ms = i64::try_from(FLOOD_WINDOW.as_millis()).unwrap_or(i64::MAX);
         let started = now(environment);
         let reopen: Reopen = Box::new(move || Ok(log_files.open()?));
         let is_empty = log.size() == 0;
-        let upkeep = UpkeepThread::start(&log, node, audit.commands.clone());
+        let upkeep =
+            UpkeepThread::start(&log, node, Arc::clone(&audit.holds), audit.commands.clone());
         let upkeep = upkeep.map_err(|_no_thread| Unaudited::Closed)?;
         let recorder = Recorder::new(node, log, &opened, started, window_ms, reopen);
         let newest = if is_empty {
@@ -415,6 +438,16 @@ impl Audit {
         self.checkpoint.clone()
     }
 
+    /// What the node found when it last read the whole log. `None` while it does so for the first time.
+    pub fn verification(&self) -> Option<Verification> {
+        self.verification.borrow().clone()
+    }
+
+    /// Keeps retention from lines that an exporter does not have yet.
+    pub fn hold(&self) -> Hold {
+        self.holds.add()
+    }
+
     /// The key that verifies this log's checkpoints.
     pub const fn verifier(&self) -> &VerifierKey {
         &self.verifier
@@ -430,51 +463,29 @@ impl Audit {
         &self.folder
     }
 
-    /// The exporter to a configured receiver or file; `is_only` if there is no other target.
-    ///
-    /// # Errors
-    /// The receiver's CA certificate cannot be read.
-    pub fn exporter(
-        &self,
-        data: &Path,
-        to: &caxton_config::Export,
-        is_only: bool,
-    ) -> Result<Exporter, StartExportError> {
-        Ok(Exporter {
-            folder: self.folder.clone(),
-            position: export::position(data, &to.to, is_only),
-            origin: self.checkpoint().checkpoint().origin.clone(),
-            form: match to.format {
-                ExportForm::Syslog => Form::Line,
-                ExportForm::Ndjson => Form::Ndjson,
-                ExportForm::Ocsf => Form::Ocsf,
-                ExportForm::Nested => Form::Nested,
-            },
-            target: Arc::new(match &to.to {
-                ExportTo::Syslog { address, ca } => Target::Syslog(Receiver::new(address, ca)?),
-                ExportTo::File(path) => Target::File(path.clone()),
-            }),
-            checkpoint: self.checkpoint.clone(),
-        })
-    }
-
     /// Writes the queued events and closes the log. Later events are refused.
     pub async fn close(&self) {
+        let _stopped_already = self.stop_verifier.try_send(());
         let _closed_already = self.commands.send(LogCommand::Close);
         let mut ended = self.ended.clone();
         while ended.changed().await.is_ok() {}
     }
 }
 
-/// Checks that events can be exported to this target, as far as the files of this machine show.
-///
-/// # Errors
-/// The receiver's CA certificate cannot be read.
-pub fn check_export(to: &caxton_config::Export) -> Result<(), StartExportError> {
-    match &to.to {
-        ExportTo::Syslog { address, ca } => Receiver::new(address, ca).map(drop),
-        ExportTo::File(_) => Ok(()),
-    }
+/// The retention that the settings ask for.
+pub fn retention(config: &Config) -> Retention {
+    let days = &config.audit_retention;
+    Retention::new(config.audit_retention_days, |category| match category {
+        Category::Authentication => days.authentication,
+        Category::Authorization => days.authorization,
+        Category::Resource => days.resource,
+        Category::Agent => days.agent,
+        Category::Session => days.session,
+        Category::Certificate => days.certificate,
+        Category::Policy => days.policy,
+        Category::Configuration => days.configuration,
+        Category::Administration => days.administration,
+    })
 }
 
 fn now(environment: &Environment) -> Timestamp {

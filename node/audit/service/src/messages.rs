@@ -18,7 +18,9 @@ use std::{
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
-use caxton_audit::{BATCH_BYTES_MAX, Context, Event, LINE_BYTES_MAX, Text, Timestamp};
+use caxton_audit::{
+    BATCH_BYTES_MAX, Context, DETAILS_BYTES_MAX, Event, LINE_BYTES_MAX, Text, Timestamp,
+};
 use caxton_files::{FileError, durable};
 
 use super::summaries::Summaries;
@@ -31,7 +33,7 @@ const UNAWAITED_MAX: usize = 65_536;
 /// What a summary adds to a line: a count and a hash.
 const SUMMARY_BYTES_MAX: usize = 96;
 /// The most that a line has besides its texts and the quotation marks around them.
-const FRAME_BYTES_MAX: usize = 448;
+const FRAME_BYTES_MAX: usize = 464;
 /// Repairs that the recorder may add to a batch.
 const REPAIRS_MAX: usize = 16;
 /// The marker in the data folder, with the time since which messages are accepted before their events are on disk.
@@ -68,6 +70,7 @@ fn bytes_max(event: &Event) -> usize {
         chain,
         user_agent,
         certificate_fingerprint,
+        request,
     } = &event.context;
     let texts = [
         bytes([&event.actor]),
@@ -79,6 +82,8 @@ fn bytes_max(event: &Event) -> usize {
         bytes(rule),
         bytes(chain.as_slice()),
         bytes(user_agent),
+        bytes(request),
+        (event.details.as_ref()).map_or(0, |_| DETAILS_BYTES_MAX + "\"details\":,".len()),
     ];
     FRAME_BYTES_MAX + texts.iter().sum::<usize>()
 }
@@ -351,7 +356,7 @@ mod tests {
         let mut longest = event(0);
         let name = "n".repeat(64);
         longest.actor = Text::escape(&format!("operator:{name}"));
-        longest.action = Text::escape("send POST /api/v1/messages");
+        longest.context.request = Some(Text::escape("POST /api/v1/messages"));
         longest.resource = Text::escape(&format!("{name}/{name}"));
         longest.context.node = Some(Text::escape(&name));
         longest.context.address = Some(Text::escape(&"f".repeat(45)));
@@ -385,6 +390,7 @@ mod tests {
             chain: Vec::from_iter(some()).try_into().unwrap(),
             user_agent: some(),
             certificate_fingerprint: some(),
+            request: some(),
         };
         for kind in EventType::ALL {
             for reason in Reason::ALL {

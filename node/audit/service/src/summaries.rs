@@ -48,6 +48,7 @@ impl Summaries {
             &mut common.certificate_fingerprint,
             context.certificate_fingerprint.as_ref(),
         );
+        keep_if_equal(&mut common.request, context.request.as_ref());
         summary.traces.push(trace);
     }
 

@@ -8,7 +8,7 @@ use super::*;
 
 const OWNER: Owner<'static> = Owner {
     id: "spiffe://acme.example/node/node-1",
-    retention_days: None,
+    retention: Retention::DEFAULT,
 };
 
 fn event(environment: &Environment) -> Event {
@@ -75,7 +75,7 @@ async fn audit_log_of_another_node_is_rejected() {
     audit.close().await;
     let other = Owner {
         id: "spiffe://acme.example/node/node-2",
-        retention_days: None,
+        retention: Retention::DEFAULT,
     };
     assert!(
         Audit::start(data.path(), &other, &environment)

@@ -13,7 +13,7 @@ use std::{
 
 use caxton_audit::{ExpireError, Log, Request, Timestamp, Upkeep};
 
-use super::LogCommand;
+use super::{LogCommand, holds::Holds};
 
 /// A request to the writer, and the place for its result.
 pub(super) type Asked = (Request, SyncSender<Result<u64, ExpireError>>);
@@ -34,7 +34,12 @@ pub(super) struct UpkeepThread {
 }
 
 impl UpkeepThread {
-    pub(super) fn start(log: &Log, node: &str, writer: SyncSender<LogCommand>) -> io::Result<Self> {
+    pub(super) fn start(
+        log: &Log,
+        node: &str,
+        holds: Arc<Holds>,
+        writer: SyncSender<LogCommand>,
+    ) -> io::Result<Self> {
         let ((jobs, waiting), (asking, requests)) = (sync_channel(1), sync_channel(1));
         let is_stopped = Arc::<AtomicBool>::default();
         let (mut upkeep, node) = (log.upkeep(Arc::clone(&is_stopped)), node.to_owned());
@@ -49,10 +54,9 @@ impl UpkeepThread {
         let thread = std::thread::Builder::new()
             .name("retention".to_owned())
             .spawn(move || {
-                let _as_it_is =
-                    rustix::process::setpriority_process(Some(rustix::thread::gettid()), 10);
+                lower_priority();
                 for job in waiting {
-                    perform(&mut upkeep, &job, &node, &mut serve);
+                    perform(&mut upkeep, &job, &node, holds.first(), &mut serve);
                 }
             })?;
         Ok(Self {
@@ -79,10 +83,15 @@ impl UpkeepThread {
     }
 }
 
-fn perform(upkeep: &mut Upkeep, job: &Job, node: &str, serve: caxton_audit::Serve<'_>) {
+/// Lets requests go before this thread.
+pub(super) fn lower_priority() {
+    let _as_it_is = rustix::process::setpriority_process(Some(rustix::thread::gettid()), 10);
+}
+
+fn perform(upkeep: &mut Upkeep, job: &Job, node: &str, held: u64, serve: caxton_audit::Serve<'_>) {
     let done = match job {
         Job::Compress(open) => upkeep.compress(*open),
-        Job::Expire(now) => upkeep.expire(*now, node, serve).map(|done| {
+        Job::Expire(now) => upkeep.expire(*now, node, held, serve).map(|done| {
             let (lines, deleted) = (done.lines, done.deleted);
             tracing::info!(lines, deleted, "old text was erased from the audit log");
         }),

@@ -1,4 +1,4 @@
-//! Types of events: a closed list, with the category of each and how long its text is kept.
+//! Types of events: a closed list, with the category of each.
 //!
 //! An unknown type is an error, so that the log has no event that exporters and alerts do not know. A new
 //! type needs a line in the table below and one in `export/ocsf.rs`.
@@ -30,47 +30,6 @@ pub enum Category {
     Configuration,
     /// Operations on the node, by operators and by itself.
     Administration,
-}
-
-/// How long the text of an event is kept. Its hash is kept forever.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Retention {
-    /// 90 days: frequent, and of use while something is looked into.
-    Days90,
-    /// 365 days: what an auditor asks for a year later.
-    Year1,
-    /// As long as its segment: the record of which other lines were erased.
-    Kept,
-}
-
-const DAY_MS: i64 = 24 * 60 * 60 * 1_000;
-
-impl Retention {
-    /// The age after which the text may go, in milliseconds; `None` for never.
-    #[must_use]
-    pub fn age_ms(self) -> Option<i64> {
-        match self {
-            Self::Days90 => Some(90 * DAY_MS),
-            Self::Year1 => Some(365 * DAY_MS),
-            Self::Kept => None,
-        }
-    }
-}
-
-impl Category {
-    /// The retention period for the text of its events.
-    #[must_use]
-    pub fn retention(self) -> Retention {
-        match self {
-            Self::Resource | Self::Agent | Self::Session => Retention::Days90,
-            Self::Authentication
-            | Self::Authorization
-            | Self::Certificate
-            | Self::Policy
-            | Self::Configuration
-            | Self::Administration => Retention::Year1,
-        }
-    }
 }
 
 macro_rules! kinds {
@@ -184,6 +143,10 @@ kinds! {
     AuditSuppressed = "administration.audit_suppressed" in Administration, "Repeated events of one type were counted, not written.";
     AlertRaised = "administration.alert_raised" in Administration, "A security rule has matched events of this log.";
     PasswordChanged = "administration.password_changed" in Administration, "An operator's password was set, deleted or unlocked.";
+    AdminCreated = "administration.resource_created" in Administration, "A secret, model, tool, database, webhook, backup or join token was created.";
+    AdminUpdated = "administration.resource_updated" in Administration, "A secret, model, tool, database or webhook was changed, a node was drained, or partitions were recovered.";
+    AdminDeleted = "administration.resource_deleted" in Administration, "An operator, tenant, secret, model, tool, database, webhook, backup or join token was deleted.";
+    BackupRestored = "administration.backup_restored" in Administration, "A part of a backup was restored.";
     AuditGap = "administration.audit_gap" in Administration, "The node crashed, and events of permitted messages may be missing.";
 }
 
@@ -202,15 +165,6 @@ impl EventType {
             | Self::TenantBlocked
             | Self::TokenRevoked => Severity::Medium,
             _ => Severity::Info,
-        }
-    }
-
-    /// The retention period for its text.
-    #[must_use]
-    pub fn retention(self) -> Retention {
-        match self {
-            Self::AuditRetention => Retention::Kept,
-            other => other.category().retention(),
         }
     }
 }
@@ -273,18 +227,5 @@ mod tests {
             .filter(|kind| kind.as_str().ends_with("revoked"));
         let severities: Vec<_> = revocations.map(|kind| kind.severity()).collect();
         assert_eq!(severities, [Severity::Medium; 6]);
-    }
-
-    #[test]
-    fn retention_events_are_never_erased() {
-        assert_eq!(EventType::AuditRetention.retention().age_ms(), None);
-        assert_eq!(
-            EventType::AgentStarted.retention().age_ms(),
-            Some(90 * DAY_MS)
-        );
-        assert_eq!(
-            EventType::PolicyUpdated.retention().age_ms(),
-            Some(365 * DAY_MS)
-        );
     }
 }

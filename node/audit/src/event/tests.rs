@@ -92,7 +92,10 @@ fn largest_event_fits_into_a_line() {
         chain: vec![Text::escape(&quotes(ACTOR_BYTES_MAX)); CHAIN_MAX]
             .try_into()
             .unwrap(),
+        request: Some(Text::escape(&quotes(ACTION_BYTES_MAX))),
     };
+    let rights = vec![quotes(1); DETAILS_BYTES_MAX];
+    event.details = Some(Details::new(1, "", &rights, &[].into()).into());
     let line = event.to_line();
     assert!(
         line.len() > 12_000 && line.len() <= LINE_BYTES_MAX,
@@ -115,4 +118,17 @@ fn clock_out_of_range_gives_the_nearest_timestamp() {
         Timestamp::try_from(std::borrow::Cow::from(last.to_string())),
         Ok(last)
     );
+}
+
+#[test]
+fn action_of_an_earlier_version_is_read_as_verb_and_request() {
+    let at = Timestamp::from_millis(0);
+    for (action, expected) in [
+        ("deploy PUT /api/v1/x", ("deploy", Some("PUT /api/v1/x"))),
+        ("GET /api/v1/x", ("GET /api/v1/x", None)),
+        ("audit.erase", ("audit.erase", None)),
+    ] {
+        let event = Event::new(at, EventType::AuthorizationAllow, "", action, "");
+        assert_eq!(event.verb_and_request(), expected);
+    }
 }

@@ -61,7 +61,8 @@ pub(super) fn to_json(origin: &Origin, sequence: u64, leaf: Hash, event: &Event)
         let with_port = address.as_str().parse::<core::net::SocketAddr>();
         with_port.map_or_else(|_bare| address.to_string(), |one| one.ip().to_string())
     });
-    json!({
+    let (verb, request) = event.verb_and_request();
+    without_nulls(json!({
         "event_id": format!("{origin}:{sequence}"),
         "sequence": sequence,
         "leaf": leaf,
@@ -74,7 +75,7 @@ pub(super) fn to_json(origin: &Origin, sequence: u64, leaf: Hash, event: &Event)
             "credential_id": context.credential_id,
             "on_behalf_of": Some(&context.chain).filter(|chain| !chain.is_empty()),
         })),
-        "action": event.action,
+        "action": verb,
         "resource": without_nulls(json!({
             "type": resource.0,
             "id": resource.1,
@@ -88,8 +89,10 @@ pub(super) fn to_json(origin: &Origin, sequence: u64, leaf: Hash, event: &Event)
             "node": context.node,
             "trace_id": context.trace_id,
             "rule": context.rule,
+            "request": request,
         })),
-    })
+        "details": event.details,
+    }))
     .to_string()
 }
 

@@ -13,7 +13,7 @@ use flate2::{Compression, GzBuilder, bufread::GzDecoder};
 
 use super::{ExpireError, Upkeep};
 use crate::{
-    event::{EventType, Retention, Timestamp},
+    event::{CATEGORIES, Category, EventType, Timestamp},
     segment::{Line, Lines, archive_name, file_name, header, open_file},
 };
 
@@ -23,54 +23,62 @@ const CHUNK_BYTES: usize = 256 << 10;
 /// The oldest and the newest time, in milliseconds, of the lines of a segment that have text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Times {
-    /// Of those that are kept for 90 days, and for a year.
-    oldest: [i64; 2],
-    /// The same. Retention events count as the second: they are never erased, but deleted with their segment.
-    newest: [i64; 2],
+    /// By category, of the lines that are erased at their age.
+    oldest: ByCategory,
+    /// By category, of all.
+    newest: ByCategory,
 }
 
-/// The time and the class of an event. Both are at the start of its line, and parsing all of it costs ten times as much.
-pub(crate) fn stamp(line: &[u8]) -> Option<(i64, Retention)> {
+/// A time in milliseconds for each category.
+pub(super) type ByCategory = [i64; CATEGORIES];
+
+/// The start of an event's line.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Stamp {
+    pub(crate) at_ms: i64,
+    pub(super) category: Category,
+    pub(super) is_erased: bool,
+}
+
+/// The time and the type of an event. Both are at the start of its line, and parsing all of it costs ten times as much.
+pub(crate) fn stamp(line: &[u8]) -> Option<Stamp> {
     let mut fields = line
         .strip_prefix(br#"{"timestamp":""#)?
         .split(|byte| *byte == b'"');
     let time = std::str::from_utf8(fields.next()?).ok()?;
     let kind = std::str::from_utf8(fields.nth(3)?).ok()?;
     // A later version may have more types.
-    let class = kind.parse().map_or(Retention::Year1, EventType::retention);
-    Some((
-        Timestamp::try_from(Cow::Borrowed(time)).ok()?.as_millis(),
-        class,
-    ))
+    let kind = kind.parse::<EventType>().ok();
+    Some(Stamp {
+        at_ms: Timestamp::try_from(Cow::Borrowed(time)).ok()?.as_millis(),
+        category: kind.map_or(Category::Administration, EventType::category),
+        is_erased: kind.is_none_or(EventType::is_erased),
+    })
 }
 
 impl Times {
     pub(super) const NONE: Self = Self {
-        oldest: [i64::MAX; 2],
-        newest: [i64::MIN; 2],
+        oldest: [i64::MAX; CATEGORIES],
+        newest: [i64::MIN; CATEGORIES],
     };
 
     pub(super) fn add(&mut self, sequence: u64, line: &Line) -> Result<(), ExpireError> {
         let Line::Text(bytes) = line else {
             return Ok(());
         };
-        let (at_ms, class) = stamp(bytes).ok_or(ExpireError::Line { sequence })?;
-        let ([oldest_short, oldest_long], [newest_short, newest_long]) =
-            (&mut self.oldest, &mut self.newest);
-        let (oldest, newest) = match class {
-            Retention::Days90 => (Some(oldest_short), newest_short),
-            Retention::Year1 => (Some(oldest_long), newest_long),
-            Retention::Kept => (None, newest_long),
-        };
-        if let Some(oldest) = oldest {
-            *oldest = at_ms.min(*oldest);
+        let stamp = stamp(bytes).ok_or(ExpireError::Line { sequence })?;
+        let place = stamp.category as usize;
+        if let Some(oldest) = self.oldest.get_mut(place).filter(|_| stamp.is_erased) {
+            *oldest = stamp.at_ms.min(*oldest);
         }
-        *newest = at_ms.max(*newest);
+        if let Some(newest) = self.newest.get_mut(place) {
+            *newest = stamp.at_ms.max(*newest);
+        }
         Ok(())
     }
 
     /// Whether some text is due, if that is so up to these times.
-    pub(super) fn is_any_due(self, due_ms: [i64; 2]) -> bool {
+    pub(super) fn is_any_due(self, due_ms: ByCategory) -> bool {
         self.oldest
             .iter()
             .zip(due_ms)
@@ -78,7 +86,7 @@ impl Times {
     }
 
     /// Whether all of it is.
-    pub(super) fn is_all_due(self, due_ms: [i64; 2]) -> bool {
+    pub(super) fn is_all_due(self, due_ms: ByCategory) -> bool {
         self.newest
             .iter()
             .zip(due_ms)
@@ -90,15 +98,14 @@ impl Times {
         times.collect::<Vec<_>>().join(" ")
     }
 
+    /// `None` also for the four times of version 0.2, so that such a segment is written again.
     fn parse(comment: &[u8]) -> Option<Self> {
-        let mut times = std::str::from_utf8(comment)
-            .ok()?
-            .split(' ')
-            .map(str::parse);
-        let mut next = || times.next()?.ok();
+        let times = std::str::from_utf8(comment).ok()?.split(' ');
+        let times: Vec<i64> = times.map(|time| time.parse().ok()).collect::<Option<_>>()?;
+        let (oldest, newest) = times.split_first_chunk()?;
         Some(Self {
-            oldest: [next()?, next()?],
-            newest: [next()?, next()?],
+            oldest: *oldest,
+            newest: newest.try_into().ok()?,
         })
     }
 }

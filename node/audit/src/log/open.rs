@@ -153,7 +153,7 @@ impl Log {
             latest,
             segment_bytes,
             poisoned: false,
-            text_age_ms: None,
+            retention: crate::Retention::default(),
             _lock: lock,
         };
         let mut repair = log.settle_tail(found.end, whole, &partial)?;

@@ -6,7 +6,7 @@
 //! | wholly, as is that of all before it | the segment is deleted | a [`Base`], and every proof for later lines |
 //!
 //! Each such step is first an event in the log, and is then carried out. So the verifier finds text that goes without an
-//! event, and a step that a crash cut off is finished later. What exporters did not fetch in time is gone.
+//! event, and a step that a crash cut off is finished later. A segment stays whole until all exporters have its lines.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,13 +25,13 @@ use sha2::{Digest, Sha256};
 
 use super::{
     AppendError, Log, TREE,
-    archive::{Times, stamp},
+    archive::{ByCategory, Times, stamp},
     disk::Disk,
 };
 use crate::{
     base::{BASE, Base},
     cosigned::Cosigned,
-    event::{Event, EventType, Retention, Text, Timestamp},
+    event::{Category, Event, EventType, Retention, Text, Timestamp},
     key::VerifierKey,
     merkle::{HASH_BYTES, Hash, Prover, is_consistent, stored_count},
     reader::Reader,
@@ -81,7 +81,9 @@ struct Intent {
     run: u64,
     /// The time of its event, from which ages are counted.
     now: Timestamp,
-    /// The age of any text that goes, in milliseconds, in place of that of its class.
+    #[serde(default)]
+    days: Retention,
+    /// Version 0.2 had one age for all categories, in milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     age_ms: Option<i64>,
     /// The segment in which it erases. Version 0.1 erased in all with one step.
@@ -120,24 +122,21 @@ impl Tally {
 pub(crate) const SEGMENT: &str = " segment=";
 
 impl Intent {
-    /// The time up to which text of this class is due.
-    fn due_ms(&self, class: Retention) -> Option<i64> {
-        let age = self.age_ms.unwrap_or(class.age_ms()?);
-        class
-            .age_ms()
-            .map(|_| self.now.as_millis().saturating_sub(age))
+    /// The time up to which text of this category is due.
+    fn due_ms(&self, category: Category) -> i64 {
+        let age = self.age_ms.unwrap_or_else(|| self.days.age_ms(category));
+        self.now.as_millis().saturating_sub(age)
     }
 
-    fn all_due_ms(&self) -> [i64; 2] {
-        [Retention::Days90, Retention::Year1].map(|class| self.due_ms(class).unwrap_or(i64::MIN))
+    fn all_due_ms(&self) -> ByCategory {
+        Category::ALL.map(|category| self.due_ms(category))
     }
 
     fn covers(&self, line: &Line) -> bool {
         let Line::Text(bytes) = line else {
             return false;
         };
-        stamp(bytes)
-            .is_some_and(|(at_ms, class)| self.due_ms(class).is_some_and(|due| at_ms <= due))
+        stamp(bytes).is_some_and(|one| one.is_erased && one.at_ms <= self.due_ms(one.category))
     }
 }
 
@@ -163,9 +162,9 @@ enum Wanted {
 pub type Serve<'a> = &'a mut dyn FnMut(Request) -> Result<u64, ExpireError>;
 
 impl Log {
-    /// Erases text at this age, in milliseconds, whatever its class; `None` uses the retention period of each class.
-    pub fn set_text_age(&mut self, age_ms: Option<i64>) {
-        self.text_age_ms = age_ms;
+    /// Sets the ages at which text is erased.
+    pub fn set_retention(&mut self, retention: Retention) {
+        self.retention = retention;
     }
 
     /// The first line of the segment that grows. Earlier segments can be compressed.
@@ -181,7 +180,7 @@ impl Log {
             disk: self.disk.clone(),
             folder: self.folder.clone(),
             key: self.verifier(),
-            text_age_ms: self.text_age_ms,
+            retention: self.retention,
             times: BTreeMap::new(),
             lines_read: 0,
             is_stopped,
@@ -194,7 +193,7 @@ impl Log {
     /// As that.
     pub fn expire(&mut self, now: Timestamp, actor: &str) -> Result<Expired, ExpireError> {
         self.upkeep(Arc::default())
-            .expire(now, actor, &mut |request| self.serve(request))
+            .expire(now, actor, u64::MAX, &mut |request| self.serve(request))
     }
 
     /// Does what a run needs of the open log.
@@ -255,7 +254,7 @@ pub struct Upkeep {
     pub(super) disk: Disk,
     pub(super) folder: PathBuf,
     key: VerifierKey,
-    text_age_ms: Option<i64>,
+    retention: Retention,
     /// Of the segments that are compressed, as far as they were seen.
     pub(super) times: BTreeMap<u64, Times>,
     pub(super) lines_read: u64,
@@ -298,7 +297,8 @@ impl Upkeep {
         })
     }
 
-    /// Removes what is past its retention period at `now`, and records that in events by `actor`.
+    /// Removes what is past its retention period at `now`, and records that in events by `actor`. The lines from
+    /// `held` on stay, with the segment in which they begin.
     ///
     /// # Errors
     /// A file cannot be replaced, a line cannot be read, or an event is not acknowledged.
@@ -306,12 +306,14 @@ impl Upkeep {
         &mut self,
         now: Timestamp,
         actor: &str,
+        held: u64,
         serve: Serve<'_>,
     ) -> Result<Expired, ExpireError> {
         let intent = Intent {
             run: 0,
             now,
-            age_ms: self.text_age_ms,
+            days: self.retention,
+            age_ms: None,
             segment: None,
             base: None,
         };
@@ -319,8 +321,11 @@ impl Upkeep {
         self.locked(|this| {
             let mut open = serve(Request(Wanted::OpenSegment))?;
             let first = this.line(open).and_then(|line| stamp(&line.to_bytes()));
-            if first.is_some_and(|(at_ms, _)| at_ms <= now.as_millis() - OPEN_MS_MAX) {
+            if first.is_some_and(|first| first.at_ms <= now.as_millis() - OPEN_MS_MAX) {
                 open = serve(Request(Wanted::Roll))?;
+            }
+            if held < open {
+                open = this.closed(held + 1)?.last().copied().unwrap_or(0);
             }
             let mut step = |this: &mut Self, intent, reason| {
                 let actor = actor.to_owned();

@@ -119,7 +119,7 @@ fn configured_retention_replaces_the_default_of_each_class() {
         let folder = tempfile::tempdir().unwrap();
         let (mut log, _) = open(folder.path()).unwrap();
         log.append(&batch(0, 4)).unwrap();
-        log.set_text_age(age_days.map(|days: i64| days * DAY));
+        log.set_retention(crate::Retention::new(None, |_| age_days));
         let expired = log.expire(Timestamp::from_millis(11 * DAY), "node-1");
         assert_eq!(expired.unwrap().deleted, erased, "{age_days:?}");
         assert_eq!(report(folder.path()).findings, []);

@@ -40,7 +40,7 @@ fn text_expires_by_class_and_all_proofs_stay_valid() {
             let text = event(sequence).to_line();
             assert_eq!(line.leaf(), leaf_hash(text.as_bytes()));
             let old = i64::try_from(sequence).unwrap()
-                + event(sequence).event_type.retention().age_ms().unwrap()
+                + Retention::default().age_ms(event(sequence).event_type.category())
                 <= days * DAY;
             assert_eq!(matches!(line, Line::Erased { .. }), old, "{sequence}");
             let proof = log.inclusion(sequence, log.size()).unwrap();
@@ -59,7 +59,6 @@ fn text_expires_by_class_and_all_proofs_stay_valid() {
 fn each_erasure_is_recorded_by_an_event() {
     let (subject, _) = expired(91);
     let told = Event::from_line(&lines(&subject)[12].to_bytes()).unwrap();
-    assert_eq!(told.event_type.retention(), Retention::Kept);
     assert_eq!(told.event_type, EventType::AuditRetention);
     let reason = told.outcome.reason.unwrap().to_string();
     assert!(
@@ -95,7 +94,7 @@ fn log_of_two_years_stops_growing_and_each_run_reads_only_what_is_due() {
         log.append(&events).unwrap();
         let now = Timestamp::from_millis((day + 1) * DAY);
         let done = upkeep
-            .expire(now, "node-1", &mut |request| log.serve(request))
+            .expire(now, "node-1", u64::MAX, &mut |request| log.serve(request))
             .unwrap();
         assert!(done.read <= 7 * (DAILY + 2), "day {day}: {done:?}");
         assert_eq!(done.deleted > 0, day >= 364, "day {day}");
@@ -259,4 +258,28 @@ fn text_in_the_place_of_a_tombstone_is_reported() {
             .any(|finding| finding.what == What::Edited && finding.sequence == Some(0)),
         "{findings:?}"
     );
+}
+
+#[test]
+fn lines_that_were_not_exported_are_neither_erased_nor_deleted() {
+    for (days, held) in [91, 400]
+        .into_iter()
+        .flat_map(|days| [0, 4, 7].map(|held| (days, held)))
+    {
+        let subject = Subject::new(&[3, 3, 3, 3], 700);
+        let mut log = subject.open(700);
+        let now = Timestamp::from_millis(days * DAY);
+        let done = (log.upkeep(Arc::default()))
+            .expire(now, "node-1", held, &mut |request| log.serve(request))
+            .unwrap();
+        let mut reader = Reader::open(subject.path(), held).unwrap();
+        for sequence in held..12 {
+            let line = reader.next(12).unwrap().unwrap().line;
+            assert_eq!(line.to_bytes(), event(sequence).to_line().as_bytes());
+        }
+        if held == 7 {
+            assert!(done.lines + done.deleted > 0, "after {days} days");
+        }
+        assert_eq!(subject.report().findings, []);
+    }
 }

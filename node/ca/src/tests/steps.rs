@@ -329,7 +329,7 @@ fn operator_certificates_of_both_kinds_are_issued_and_revoked() {
         assert_eq!(verdict(&ca), Ok(id));
         let serial = CertificateSummary::parse(&chain[0]).unwrap().serial;
         assert_eq!(
-            ca.owner_of(&serial),
+            ca.owner_of(&serial, caxton_pki::Role::Node),
             None,
             "the member `n1` is somebody else"
         );

@@ -71,7 +71,7 @@ impl Ca {
             RevokedCertificates::Operator(_) => None,
             RevokedCertificates::Serial(serial) => {
                 let serial = serial.clone();
-                self.work(move |folder, _| Ok(folder.owner_of(&serial)))
+                self.work(move |folder, _| Ok(folder.owner_of(&serial, caxton_pki::Role::Node)))
                     .await?
             }
         };
@@ -104,6 +104,12 @@ impl Ca {
             Err(error) => return Err(error),
         }
         Ok(())
+    }
+
+    /// The operator to whom the certificate with this serial number was issued, if any.
+    pub async fn operator_of(&self, serial: String) -> Result<Option<String>, CaServiceError> {
+        self.work(move |folder, _| Ok(folder.owner_of(&serial, caxton_pki::Role::Operator)))
+            .await
     }
 
     /// The effect of [`Self::revoke`].

@@ -77,8 +77,9 @@ impl Ca {
         self.progress.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Renews revocation lists, rotates the intermediate when it is due, and ends rotations.
-    pub(crate) async fn maintain(&self) -> Result<(), CaServiceError> {
+    /// Renews revocation lists, rotates the intermediate when it is due, and ends rotations. Returns the number of
+    /// certificates that are still to be replaced.
+    pub(crate) async fn maintain(&self) -> Result<usize, CaServiceError> {
         let roster = self.roster.lock().await;
         // What could not be published, for example on a full disk, is published now.
         let is_due = || {
@@ -89,11 +90,10 @@ impl Ca {
         self.revoke_presented(&roster, self.all_presented()).await?;
         // Members have valid lists for another half of the lifetime. The clock watch logs the problem.
         if self.check_clock().is_err() {
-            return if is_due() {
-                self.publish_state(&roster).await
-            } else {
-                Ok(())
-            };
+            if is_due() {
+                self.publish_state(&roster).await?;
+            }
+            return Ok(0);
         }
         // Published before anything else is tried: without new lists all members would stop, whatever prevents the
         // rest.
@@ -121,6 +121,7 @@ impl Ca {
                 }
                 Ok(AuthorityStatus {
                     rotated,
+                    is_postponed: folder.is_intermediate_due(now),
                     is_emergency: folder.is_emergency(),
                     behind: folder.is_between().then(|| folder.behind(&members, now)),
                 })
@@ -135,6 +136,8 @@ impl Ca {
             self.record_event(EventType::CertificateRotated, "rotate", AUTHORITY, words);
             self.publish_state(&roster).await?;
         }
+        let backlog =
+            status.behind.as_ref().map_or(0, BTreeSet::len) + usize::from(status.is_postponed);
         let ended = match status.behind {
             Some(behind) => self.end_rotation(behind, status.is_emergency).await?,
             None => {
@@ -145,7 +148,7 @@ impl Ca {
         if ended {
             self.publish_state(&roster).await?;
         }
-        Ok(())
+        Ok(backlog)
     }
 
     /// Ends a rotation once no member has to renew: retires or revokes the older authorities.
@@ -233,6 +236,8 @@ impl Ca {
 struct AuthorityStatus {
     /// Whether a new intermediate was created.
     rotated: bool,
+    /// Whether one is due, and its provider has failed.
+    is_postponed: bool,
     is_emergency: bool,
     /// Identities that still depend on an older authority, if there is one.
     behind: Option<BTreeSet<String>>,

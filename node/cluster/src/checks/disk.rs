@@ -1,9 +1,10 @@
 //! The checks of the data disk and of the audit log on it. Both warn while there is still time to act: nothing is ever deleted
 //! early to make room, so a full disk or share refuses new work.
 
+use caxton_audit_service::Verification;
 use caxton_environment::disk::{DISK_FULL_BYTES, Space};
 
-use super::{Check, Facts, Fill, bytes};
+use super::{Check, Facts, Fill, ago, bytes};
 
 /// Below this free space, or a tenth of a small disk, there is a warning. Growth by less than this causes none.
 const DISK_LOW_BYTES: u64 = 1 << 30;
@@ -64,6 +65,28 @@ pub(super) fn check(Space { free, size }: Space, usage: &DiskUsage) -> Check {
 
 pub(super) fn check_audit_log(facts: &Facts) -> Check {
     let (name, usage) = ("audit-log", &facts.disk_usage);
+    let verified = match &facts.audit_verification {
+        None => "its events are not verified yet".to_owned(),
+        Some(Verification {
+            at,
+            lines,
+            finding: None,
+        }) => {
+            format!("{lines} events were verified {}", ago(*at, facts.now))
+        }
+        Some(Verification {
+            at,
+            finding: Some(finding),
+            ..
+        }) => {
+            let text = format!(
+                "the audit log is not what this node has signed, as seen {}: {finding}",
+                ago(*at, facts.now)
+            );
+            let remedy = "keep a copy of DATA/audit as evidence, and find out who has changed it; then put the original files back, or stop the node and move the folder away";
+            return Check::fail(name, text, remedy);
+        }
+    };
     if !facts.is_audit_writable {
         let text = "the audit log could not write the last event: actions that must be audited are refused";
         let remedy = "see the node's log for the cause; if the disk is full, free space: the next event is then written again";
@@ -95,6 +118,6 @@ pub(super) fn check_audit_log(facts: &Facts) -> Check {
     } else if usage.audit().is_at(75) {
         Check::warn(name, share, more_room)
     } else {
-        Check::pass(name, format!("{queued}, and {share}"))
+        Check::pass(name, format!("{queued}, {share}, and {verified}"))
     }
 }

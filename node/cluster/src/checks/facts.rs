@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use caxton_access::state::Access;
 use caxton_config::{Config, named_certificates};
-use caxton_environment::disk::Space;
+use caxton_environment::{disk::Space, jobs::JobStatus};
 use caxton_mesh::membership::State;
 use caxton_pki::{CertificateDer, CertificateSummary};
 
@@ -30,7 +30,13 @@ pub struct Facts {
     /// When an operator froze them; none if they are not frozen.
     pub frozen_since: Option<SystemTime>,
     pub is_store_writable: bool,
+    /// Whether the store's file is in the data folder.
+    pub is_store_in_place: bool,
     pub is_audit_writable: bool,
+    /// `None` until the node has read its audit log once.
+    pub audit_verification: Option<caxton_audit_service::Verification>,
+    /// The jobs that report for themselves.
+    pub jobs: Vec<JobStatus>,
     pub audit_queue: Fill,
     pub disk_usage: DiskUsage,
     /// None if the system does not report it.
@@ -69,6 +75,15 @@ pub struct Facts {
     pub mirror: Option<super::MirrorFacts>,
     /// Approved tools whose descriptions have changed, as far as this node's sessions have seen.
     pub changed_tools: usize,
+}
+
+impl Facts {
+    /// All work in the background.
+    pub fn all_jobs(&self) -> impl Iterator<Item = JobStatus> {
+        let backups = self.backups.as_ref().map(|backups| backups.job(self.now));
+        let mirror = self.mirror.as_ref().map(|mirror| mirror.job(self.now));
+        self.jobs.iter().cloned().chain(backups).chain(mirror)
+    }
 }
 
 /// The validity of CA certificates in files that the configuration names. The API's certificate is observed in use

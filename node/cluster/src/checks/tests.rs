@@ -31,7 +31,10 @@ pub(crate) fn healthy() -> Facts {
         is_frozen: false,
         frozen_since: None,
         is_store_writable: true,
+        is_store_in_place: true,
         is_audit_writable: true,
+        audit_verification: None,
+        jobs: Vec::new(),
         disk_usage: DiskUsage {
             audit_bytes: GIB,
             audit_bytes_max: 40 * GIB,

@@ -34,7 +34,7 @@ async fn member(
     let store = Store::open(data, Options::default(), environment.clone()).unwrap();
     let owner = Owner {
         id: "spiffe://acme.example/node/any",
-        retention_days: None,
+        retention: caxton_audit::Retention::DEFAULT,
     };
     let audit = Audit::start(data, &owner, &environment).await.unwrap();
     let witness = MemberWitness::open(&Arc::new(store), &audit, &environment).unwrap();

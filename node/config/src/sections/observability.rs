@@ -113,6 +113,30 @@ section! {
     }
 }
 
+section! {
+    /// Days for which the text of audit events is kept, by the first word of their type. `None`: as `audit.retention_days` says.
+    pub struct AuditRetention in "audit.retention." {
+        /// Of `authentication.*`.
+        authentication: Option<u32> = "auto", days;
+        /// Of `authorization.*`.
+        authorization: Option<u32> = "auto", days;
+        /// Of `resource.*`.
+        resource: Option<u32> = "auto", days;
+        /// Of `agent.*`.
+        agent: Option<u32> = "auto", days;
+        /// Of `session.*`.
+        session: Option<u32> = "auto", days;
+        /// Of `certificate.*`.
+        certificate: Option<u32> = "auto", days;
+        /// Of `policy.*`.
+        policy: Option<u32> = "auto", days;
+        /// Of `configuration.*`.
+        configuration: Option<u32> = "auto", days;
+        /// Of `administration.*`.
+        administration: Option<u32> = "auto", days;
+    }
+}
+
 /// `auto` or a size.
 fn share(given: Given<'_>) -> Result<Option<u64>, InvalidValue> {
     if given.text == "auto" {

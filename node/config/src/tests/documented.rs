@@ -64,8 +64,12 @@ fn documented_security_section_takes_effect() {
 }
 
 #[test]
-fn incomplete_documented_section_is_rejected() {
-    let error = of_file(SECURITY).unwrap_err();
+fn forwarding_needs_a_receiver_or_a_file() {
+    let [warning] = loaded(SECURITY).warnings.try_into().unwrap();
+    assert!(warning.contains("collector read that file"), "{warning}");
+    assert!(loaded(&format!("{SECURITY}{REST}")).warnings.is_empty());
+    let error =
+        of_file(&SECURITY.replace("log_path: /var/log/caxton/audit.log, ", "")).unwrap_err();
     assert_eq!(
         messages(&error),
         ["`security.audit.forward_to_siem` has no receiver"]

@@ -43,7 +43,8 @@ fn fold(mut events: Vec<AuditLine>, more: &[AuditLine]) -> Vec<AuditLine> {
         Some((
             event.trace.clone()?,
             event.action.clone()?,
-            event.resource.clone()?,
+            // The decision on the deletion of a tenant can be about the cluster.
+            event.request.clone().or_else(|| event.resource.clone())?,
         ))
     };
     let decisions = events.iter().chain(more).filter(|event| is_decision(event));
@@ -116,7 +117,7 @@ fn table(visit: &Visit, events: &[AuditLine]) -> Table {
         let kind = text(event.event_type.as_ref());
         let action = text(event.action.as_ref());
         let (what, request) = if kind.starts_with("authorization.") {
-            action.split_once(' ').unwrap_or((action, ""))
+            (action, text(event.request.as_ref()))
         } else {
             // The node ends a canary by itself.
             (
@@ -279,7 +280,7 @@ pub(super) async fn event(visit: &Visit, node: &str, sequence: &str) -> Fetched<
     let decisions = related
         .iter()
         .flatten()
-        .filter(|other| other.action == event.action && other.resource == event.resource);
+        .filter(|other| other.action == event.action && other.request == event.request);
     let rule = event
         .rule
         .as_ref()
@@ -299,17 +300,14 @@ pub(super) async fn event(visit: &Visit, node: &str, sequence: &str) -> Fetched<
             ("Credential", Cell::code(text(event.credential.as_ref()))),
             ("From", Cell::optional(event.address.as_deref())),
             ("Action", Cell::code(action)),
+            ("Request", Cell::code(text(event.request.as_ref()))),
             ("Resource", Cell::party(resource)),
             ("Result", outcome(event)),
             ("Permitted by", Cell::rule(text(rule))),
             ("Details", Cell::optional(event.reason.as_deref())),
         ]));
     if rule.is_some() || text(event.event_type.as_ref()) == "authorization.deny" {
-        let action = action
-            .split(' ')
-            .next()
-            .unwrap_or_default()
-            .trim_start_matches("message.");
+        let action = action.trim_start_matches("message.");
         let question = [
             ("principal", actor),
             ("action", action),

@@ -190,6 +190,25 @@ fn figures(state: State<'_>) -> Section {
         .missing(state.silent)
 }
 
+/// The names and consoles of some other members, if the operator may see them.
+pub(crate) async fn other_nodes(visit: &Visit) -> Vec<(String, String)> {
+    if !visit.home_tenant().is_empty() {
+        return Vec::new();
+    }
+    let members = visit
+        .get::<List<Member>>(&url(paths::MEMBERS, &[("limit", "8")]))
+        .await;
+    let others = members.unwrap_or_default().items.into_iter();
+    others
+        .filter(|member| !member.is_own && member.state == "alive")
+        .filter_map(|member| {
+            let address = member.api?;
+            let address = address.trim_start_matches("https://").trim_end_matches('/');
+            Some((member.name, format!("https://{address}/console/")))
+        })
+        .collect()
+}
+
 fn nodes(state: State<'_>) -> Section {
     let mut names = Vec::from_iter(
         state

@@ -86,7 +86,14 @@ pub(super) async fn traces(visit: &Visit) -> Fetched<Page> {
                 "state",
                 "With a message that",
                 fields.get("state"),
-                &["handled", "answered", "refused", "failed", "dead-lettered"],
+                &[
+                    "handled",
+                    "answered",
+                    "unread",
+                    "refused",
+                    "failed",
+                    "dead-lettered",
+                ],
             ),
             Field::text(
                 "rule",

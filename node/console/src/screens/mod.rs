@@ -23,6 +23,7 @@ use caxton_api::{
 };
 use futures_util::future::{BoxFuture, FutureExt as _};
 
+pub(crate) use self::cluster::other_nodes;
 use crate::{
     actions,
     format::typed_address,

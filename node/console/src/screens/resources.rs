@@ -42,7 +42,7 @@ pub(super) async fn quotas(visit: &Visit) -> Fetched<Page> {
             })
         });
         section
-            .note("Agents are counted in the whole cluster, and memory and storage on this node. To set a limit: caxton tenant quota")
+            .note("Agents, their memory limits and secrets are counted in the whole cluster, and the rest on this node. To set a limit: caxton tenant quota")
             .with(Table::new("Quotas", &["Tenant", "Quota", "Limit", "Used"], rows).or("No tenant on this page has a quota."))
             .more("/console/quotas", &[], page.next.as_deref())
     });

@@ -10,7 +10,7 @@ use super::agents::TABS;
 use crate::{
     format::{self, quoted},
     request::url,
-    view::{Block, Cell, Field, Form, Page, Section, Table},
+    view::{Block, Cell, Field, Form, Page, Section, Table, Tone},
     visit::{Fetched, Visit},
 };
 
@@ -258,11 +258,15 @@ pub(super) async fn approval(visit: &Visit, id: &str) -> Fetched<Page> {
 
 /// A held call with its whole content.
 pub(crate) fn held_call(approval: &Approval) -> Section {
-    let section = Section::new(
+    let mut section = Section::new(
         "held-call",
         "Held call",
         format!("caxton approval show {}", quoted(&approval.id)),
     );
+    let refusals = approval.earlier_refusals.iter();
+    section
+        .blocks
+        .extend(refusals.map(|refusal| Block::Note(Tone::Warning, refusal.to_string())));
     let section = section.with(Block::Facts(vec![
         ("State", Cell::state(&approval.state)),
         ("Target", Cell::code(&approval.target)),
@@ -292,12 +296,13 @@ pub(crate) fn held_call(approval: &Approval) -> Section {
             Cell::state(state),
             Cell::time(&decision.at),
             Cell::optional(Some(&decision.reason)),
+            Cell::optional(Some(&decision.message)),
         ]
     });
     section.with(
         Table::new(
             "Decisions",
-            &["Operator", "Decision", "Time", "Reason"],
+            &["Operator", "Decision", "Time", "Internal note", "Message"],
             rows,
         )
         .or("No decisions."),

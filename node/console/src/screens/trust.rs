@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use caxton_api::{
     paths::{self, fill},
-    types::{AuditHead, AuditLine, Authority, Member, Page as List},
+    types::{AuditHead, AuditLine, AuditVerification, Authority, Member, Page as List},
 };
 use futures_util::{StreamExt as _, stream};
 use jiff::SignedDuration;
@@ -48,7 +48,7 @@ pub(super) async fn page(visit: &Visit) -> Fetched<Page> {
         .ok();
     let rows = members.iter().map(|member| {
         let state = waiting.as_ref().map(|waiting| {
-            if waiting.contains(&member.name) {
+            if is_behind(waiting, member) {
                 "waiting"
             } else {
                 "current"
@@ -79,6 +79,17 @@ pub(super) async fn page(visit: &Visit) -> Fetched<Page> {
     Ok(Page::new(AREA, "Trust", vec![heads, section, certificates]).tabs(TABS))
 }
 
+/// The name of the node with this SPIFFE ID. Devices and operators have certificates too.
+fn node_name(id: &str) -> Option<&str> {
+    let (_domain, path) = id.strip_prefix("spiffe://")?.split_once('/')?;
+    path.strip_prefix("node/")
+}
+
+/// Whether a rotation waits for a member's new certificate.
+fn is_behind(waiting_for: &[String], member: &Member) -> bool {
+    (waiting_for.iter()).any(|id| node_name(id) == Some(&member.name))
+}
+
 async fn heads(visit: &Visit, members: &[Member]) -> Section {
     let mut names = Vec::from_iter(members.iter().map(|member| member.name.clone()));
     names.extend(names.is_empty().then(|| visit.who.node.clone()));
@@ -107,6 +118,7 @@ async fn heads(visit: &Visit, members: &[Member]) -> Section {
         return section.with(Block::Trouble(denial.clone()));
     }
     let (mut rows, mut missing, mut signed) = (Vec::new(), Vec::new(), Vec::new());
+    let mut damaged = Vec::new();
     for (head, name) in heads {
         let Ok(head) = head else {
             missing.push(name);
@@ -119,9 +131,32 @@ async fn heads(visit: &Visit, members: &[Member]) -> Section {
                 format::count(one.size)
             )
         });
+        let read_back = match &head.verification {
+            None => Cell::text("not yet"),
+            Some(AuditVerification {
+                at,
+                size,
+                finding: None,
+            }) => Cell::text(format!("{} at {}", format::count(*size), format::time(at))),
+            Some(AuditVerification {
+                at,
+                finding: Some(finding),
+                ..
+            }) => {
+                damaged.push(Block::Note(
+                    Tone::Bad,
+                    format!(
+                        "The log of {name} is damaged, as that node found at {}: {finding}.",
+                        format::time(at)
+                    ),
+                ));
+                Cell::text("damaged").toned(Tone::Bad)
+            }
+        };
         rows.push(vec![
             Cell::node(&name),
             Cell::count(head.size),
+            read_back,
             Cell::code(&head.root),
             Cell::list(&Vec::from_iter(witnesses)),
             Cell::code(&head.key),
@@ -130,12 +165,15 @@ async fn heads(visit: &Visit, members: &[Member]) -> Section {
             json!({ "note": head.note, "key": head.key, "size": head.size, "root": head.root }),
         );
     }
-    section = section
-        .missing(&missing)
-        .with(Block::Proof(json!({ "heads": signed }).to_string()));
+    section = section.missing(&missing);
+    // The signature of a damaged log's head is valid all the same.
+    if damaged.is_empty() {
+        section = section.with(Block::Proof(json!({ "heads": signed }).to_string()));
+    }
+    section.blocks.extend(damaged);
     section.blocks.extend(doubts(visit).await);
     section
-        .with(Table::new("Heads", &["Node", "Events", "Root", "Cosigned by", "Key"], rows))
+        .with(Table::new("Heads", &["Node", "Events", "Found intact by the node", "Root", "Cosigned by", "Key"], rows))
         .note("The keys and this page come from the cluster. For a check that does not trust it, keep the keys elsewhere and run caxton audit verify.")
 }
 
@@ -187,7 +225,7 @@ fn authorities(
 ) -> Section {
     let renewed = members
         .iter()
-        .filter(|member| !authority.waiting_for.contains(&member.name))
+        .filter(|member| !is_behind(&authority.waiting_for, member))
         .count();
     let mut rotation = format!(
         "Rotation: {}. {renewed} of {} nodes have a certificate of the current issuer.",
@@ -195,7 +233,8 @@ fn authorities(
         members.len()
     );
     if !authority.waiting_for.is_empty() {
-        rotation += &format!(" Waiting for {}.", authority.waiting_for.join(", "));
+        let names = (authority.waiting_for.iter()).map(|id| node_name(id).unwrap_or(id));
+        rotation += &format!(" Waiting for {}.", Vec::from_iter(names).join(", "));
     }
     section = section.with(Block::Note(
         if authority.waiting_for.is_empty() {

@@ -23,12 +23,27 @@ fn placeholder() -> String {
     Placeholder::new(&"key".parse().unwrap(), b"salt", b"agent").to_string()
 }
 
-impl Permissions for Rights {
-    fn permit(&self, target: &HttpTarget) -> Result<(), CallFailure> {
-        let is_covered = self.0.iter().any(|pattern| pattern.covers(target));
+#[derive(Clone, Copy)]
+struct Caller<'a>(&'a Rights, &'a Client);
+
+impl Permissions for Caller<'_> {
+    type Permit = Self;
+
+    async fn permit(&self, target: &HttpTarget) -> Result<Self, CallFailure> {
+        let is_covered = self.0.0.iter().any(|pattern| pattern.covers(target));
         is_covered
-            .then_some(())
+            .then_some(*self)
             .ok_or(FailureKind::Denied.because("no right"))
+    }
+}
+
+impl Permit for Caller<'_> {
+    fn client(&self) -> Client {
+        self.1.clone()
+    }
+
+    fn bytes_max(&self) -> usize {
+        10_000
     }
 
     fn is_issued(&self, placeholder: &Placeholder) -> bool {
@@ -41,7 +56,7 @@ impl Permissions for Rights {
         place: Place<'_>,
         target: &HttpTarget,
     ) -> Result<Arc<SecretValue>, CallFailure> {
-        let is_bound = place != Place::Url && *self.0[0].origin() == target.origin;
+        let is_bound = place != Place::Url && *self.0.0[0].origin() == target.origin;
         is_bound
             .then(|| secret(VALUE))
             .ok_or(FailureKind::Denied.because("not bound"))
@@ -74,7 +89,6 @@ fn request(
     let request = FetchRequest::parse(method, url, &headers, body.into(), "key-1")?;
     Ok(FetchRequest {
         follows_redirects: true,
-        bytes_max: 10_000,
         ..request
     })
 }
@@ -85,7 +99,7 @@ async fn run(
     rights: &Rights,
     request: Result<FetchRequest, CallFailure>,
 ) -> Result<String, CallFailure> {
-    let response = fetch(client, rights, request?, &Arc::default()).await?;
+    let response = fetch(&Caller(rights, client), request?, &Arc::default()).await?;
     let body = String::from_utf8(response.body.collect().await?).unwrap();
     Ok(format!("{:?} {body}", response.headers))
 }

@@ -1,7 +1,7 @@
 //! API keys: create and list. They are revoked in `revocations`.
 
 use axum::{Json, http::StatusCode};
-use caxton_access::state::{Access, ChangeError, KeyRow};
+use caxton_access::state::{Access, ChangeError, Creation, CreationKind, KeyRow, Lineage};
 use caxton_api::{
     queries::PageQuery,
     types::{ApiKey, NewApiKey, Page},
@@ -10,10 +10,10 @@ use caxton_capabilities::{Name, PolicyAction, Principal, ResourceId, Scopes};
 use caxton_config::Network;
 use sha2::{Digest as _, Sha256};
 
-use super::{change_record, operator};
+use super::{change_record, lineage, operator};
 use crate::{
     call::Call,
-    convert::rfc3339_ms,
+    convert::{rfc3339_ms, words},
     credentials::short,
     extract::{name, shown},
     page::{limit, page},
@@ -49,7 +49,13 @@ pub(crate) async fn list_api_keys(call: &Call) -> Answer<Json<Page<ApiKey>>> {
     let keys: Vec<ApiKey> = rows
         .filter(|(name, _)| name.as_str() > after.as_str() && may_see(name))
         .take(limit + 1)
-        .map(|(name, row)| shape(name, row, now_ms))
+        .map(|(name, row)| {
+            let lineage = access.lineage(&CreationKind::Key.named(name));
+            let is_revoked = |serial: &str| context.credentials.is_revoked_certificate(serial);
+            let has_ended =
+                lineage.is_some_and(|lineage| access.revoked_source(lineage, is_revoked).is_some());
+            shape(name, row, lineage, state(row, has_ended, now_ms))
+        })
         .collect();
     Ok(Json(page(keys, limit, |key| key.name.clone())))
 }
@@ -58,9 +64,11 @@ pub(crate) async fn make_api_key(call: &Call) -> Answer<Plan<'_>> {
     let new: NewApiKey = call.body()?;
     let caller = &call.caller;
     let wanted: Name = name("name", &new.name)?;
-    let (scopes, networks) = (scopes(&new.scopes)?, networks(new.networks)?);
-    let ttl_s = new.ttl_s.unwrap_or(TTL_S);
-    if !TTL_BOUNDS_S.contains(&ttl_s) {
+    let (scopes, networks) = (words(scopes(&new.scopes)?.iter()), networks(new.networks)?);
+    if new
+        .ttl_s
+        .is_some_and(|ttl_s| !TTL_BOUNDS_S.contains(&ttl_s))
+    {
         return Err(Failure::invalid("`ttl_s` must be 60 to 315360000 seconds"));
     }
     let owner = new.operator.as_deref();
@@ -82,21 +90,38 @@ pub(crate) async fn make_api_key(call: &Call) -> Answer<Plan<'_>> {
     let node = call.permit_credential(requested).await?;
     let (by, made) = (operator(node)?, change_record(node, None)?);
     let owner = owner.unwrap_or_else(|| by.clone());
+    let (sources, now_ms) = (
+        call.lineage(new.lasting).await?,
+        node.environment.expiry_ms(),
+    );
+    let ttl_s = lineage::lifetime_s(&sources, now_ms, new.ttl_s, TTL_S)?;
+    let networks = lineage::networks(&sources, networks)?;
+    // The row of the key has its limits.
+    let sources = Lineage {
+        until_ms: None,
+        networks: Vec::new(),
+        ..sources.acting_for(&owner)
+    };
     let key = node.environment.credential("cxk1_");
     let row = KeyRow {
+        has_lineage: true,
         login: None,
         hash: Sha256::digest(key.as_bytes()).into(),
         operator: owner.clone(),
         scopes,
         networks,
-        expires_ms: (node.environment.expiry_ms()).saturating_add(ttl_s.saturating_mul(1_000)),
+        expires_ms: now_ms.saturating_add(ttl_s.saturating_mul(1_000)),
         made,
         revoked: None,
     };
-    let shown = shape(&wanted, &row, row.made.at_ms);
+    let shown = shape(&wanted, &row, Some(&sources), "active");
     let is_founder = owner == *node.access.owner();
-    let effect = format!("creates API key {wanted} for operator {owner}");
-    let details = format!("for operator:{owner}");
+    let lasting = if new.lasting { ", lasting" } else { "" };
+    let effect = format!("creates API key {wanted} for operator {owner}{lasting}");
+    let (details, creation) = (
+        format!("for operator:{owner}{lasting}"),
+        CreationKind::Key.named(&wanted),
+    );
     let change = move |access: &mut Access| {
         if !is_founder && !access.operators.contains_key(&owner) {
             let (kind, name) = ("operator", owner.to_string());
@@ -104,16 +129,16 @@ pub(crate) async fn make_api_key(call: &Call) -> Answer<Plan<'_>> {
         }
         access.add_key(&wanted, row)
     };
-    Ok(Edit::new(effect, change).details(details).respond(move || {
+    let edit = Edit::new(effect, change).creates(call, creation, sources);
+    Ok(edit.details(details).respond(move || {
         let key = Some(key.to_string());
         Ok((StatusCode::CREATED, Json(ApiKey { key, ..shown })))
     }))
 }
 
-fn scopes(texts: &[String]) -> Answer<Vec<String>> {
+pub(super) fn scopes(texts: &[String]) -> Answer<Scopes> {
     let scopes = Scopes::parse(texts.iter().map(String::as_str));
-    let scopes = scopes.map_err(|error| Failure::invalid(format!("scopes: {error}")))?;
-    Ok(scopes.iter().map(ToString::to_string).collect())
+    scopes.map_err(|error| Failure::invalid(format!("scopes: {error}")))
 }
 
 fn networks(texts: Vec<String>) -> Answer<Vec<String>> {
@@ -129,13 +154,21 @@ fn networks(texts: Vec<String>) -> Answer<Vec<String>> {
     Ok(texts)
 }
 
-fn shape(name: &Name, row: &KeyRow, now_ms: u64) -> ApiKey {
-    let state = match &row.revoked {
-        Some(_) => "revoked",
-        None if now_ms >= row.expires_ms => "expired",
-        None => "active",
-    };
+const fn state(row: &KeyRow, has_revoked_source: bool, now_ms: u64) -> &'static str {
+    if row.revoked.is_some() || has_revoked_source {
+        "revoked"
+    } else if now_ms >= row.expires_ms {
+        "expired"
+    } else {
+        "active"
+    }
+}
+
+fn shape(name: &Name, row: &KeyRow, lineage: Option<&Lineage>, state: &str) -> ApiKey {
+    let sources = |list: fn(&Lineage) -> &Vec<Creation>| words(lineage.into_iter().flat_map(list));
     ApiKey {
+        ends_with: sources(|lineage| &lineage.ends_with),
+        outlasts: sources(|lineage| &lineage.outlasts),
         name: name.to_string(),
         credential: short("key", &row.hash),
         operator: row.operator.to_string(),

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use axum::{Json, http::StatusCode};
+use caxton_access::state::CreationKind;
 use caxton_actors::ports::unix_ms;
 use caxton_api::{
     codes,
@@ -12,7 +13,7 @@ use caxton_api::{
 use caxton_capabilities::{Name, PolicyAction, Principal, ResourceId};
 use caxton_pki::{Artefact, CertificateRequest, CertificateSummary, pem};
 
-use super::missing;
+use super::{lineage::lifetime_s, missing};
 use crate::{
     authority::failed,
     call::Call,
@@ -31,8 +32,10 @@ const TTL_BOUNDS_S: std::ops::RangeInclusive<u64> = 3_600..=100 * DAY_S;
 pub(crate) async fn make_operator_certificate(call: &Call) -> Answer<Plan<'_>> {
     let new: NewOperatorCertificate = call.body()?;
     let wanted: Name = call.name("operator")?;
-    let ttl_s = new.ttl_s.unwrap_or(TTL_S);
-    if !TTL_BOUNDS_S.contains(&ttl_s) {
+    if new
+        .ttl_s
+        .is_some_and(|ttl_s| !TTL_BOUNDS_S.contains(&ttl_s))
+    {
         return Err(Failure::invalid("`ttl_s` must be 3600 to 8640000 seconds"));
     }
     let node = call
@@ -40,7 +43,13 @@ pub(crate) async fn make_operator_certificate(call: &Call) -> Answer<Plan<'_>> {
         .await?;
     require_active(node, &wanted)?;
     let request = request(&new.request)?;
-    let lifetime = Duration::from_secs(ttl_s);
+    let mut lineage = call.lineage(new.lasting).await?.acting_for(&wanted);
+    let lifetime = Duration::from_secs(lifetime_s(
+        &lineage,
+        node.environment.expiry_ms(),
+        new.ttl_s,
+        TTL_S,
+    )?);
     let ca = ca(node).await?;
     let effect = format!("issues a client certificate with all rights of operator {wanted}");
     Ok(Plan::new(effect, async move {
@@ -50,6 +59,10 @@ pub(crate) async fn make_operator_certificate(call: &Call) -> Answer<Plan<'_>> {
         let leaf = leaf.and_then(Result::ok);
         let leaf =
             leaf.ok_or_else(|| Failure::new(codes::INTERNAL, "the CA issued no certificate"))?;
+        // The certificate is valid in the whole of its last second.
+        lineage.limit(Some(unix_ms(leaf.not_after) + 1_000));
+        let creation = CreationKind::Certificate.named(&leaf.serial);
+        call.store_lineage(creation, lineage, |_| ()).await?;
         let made = OperatorCertificate {
             operator: wanted.to_string(),
             serial: leaf.serial,

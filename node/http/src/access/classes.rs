@@ -50,6 +50,7 @@ pub(crate) async fn classify_agent(call: &Call) -> Answer<Plan<'_>> {
             Failure::new(codes::CONFLICT, text).remedy("give all nodes the same `secrets.key_file`")
         })?;
     }
+    let level = call.level(PolicyAction::TenantAdmin)?;
     let edit = Edit::new(effect, move |access| {
         access.refuse_deleting(&agent.tenant)?;
         if access.tenant_key(&agent.tenant).is_none() {
@@ -66,8 +67,7 @@ pub(crate) async fn classify_agent(call: &Call) -> Answer<Plan<'_>> {
                 None => {}
             }
         }
-        access.classes.insert(agent.clone(), class);
-        Ok(())
+        access.classify(&agent, class, level)
     });
     Ok(edit.respond(|| Ok(StatusCode::NO_CONTENT)))
 }

@@ -248,7 +248,7 @@ async fn finish(app: &App, (tenant, begun_ms): &Deletion) -> Result<(), RoundErr
     });
     if changed.await?.epoch.is_some() {
         let event = app.audit.event(
-            EventType::ResourceDeleted,
+            EventType::AdminDeleted,
             "erase",
             &format!("tenant:{tenant}"),
         );

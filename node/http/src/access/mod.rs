@@ -4,8 +4,11 @@ pub(super) mod agent_revocation;
 pub(crate) mod api_keys;
 pub(super) mod certificates;
 pub(super) mod classes;
+pub(crate) mod descendants;
 pub(crate) mod erasure;
 pub(super) mod freeze;
+mod levels;
+pub(crate) mod lineage;
 pub(crate) mod names;
 pub(super) mod operators;
 pub(super) mod passwords;
@@ -16,6 +19,7 @@ pub(crate) mod summary;
 pub(super) mod teams;
 pub(super) mod tenants;
 pub(super) mod tokens;
+mod usage;
 
 use axum::http::StatusCode;
 use caxton_access::state::ChangeRecord;
@@ -33,17 +37,30 @@ const REASON_CHARS_MAX: usize = 200;
 
 /// The record of a change by the permitted caller: who, when and why. Credentials in the reason are masked.
 pub(super) fn change_record(node: &Permitted, reason: Option<String>) -> Answer<ChangeRecord> {
-    let reason = reason.unwrap_or_default();
-    let is_line = !reason.chars().any(char::is_control);
-    if reason.chars().count() > REASON_CHARS_MAX || !is_line {
-        let detail = format!("reason must be one line of at most {REASON_CHARS_MAX} characters");
-        return Err(Failure::invalid(detail));
-    }
     Ok(ChangeRecord {
         by: node.principal().to_string(),
         at_ms: unix_ms(node.environment.now()),
-        reason: mask(&reason),
+        reason: line("reason", reason)?,
     })
+}
+
+/// An operator's text in this field of a request, without credentials that were pasted into it.
+pub(super) fn line(field: &str, text: Option<String>) -> Answer<String> {
+    let text = text.unwrap_or_default();
+    if text.chars().count() > REASON_CHARS_MAX || text.chars().any(char::is_control) {
+        let detail = format!("{field} must be one line of at most {REASON_CHARS_MAX} characters");
+        return Err(Failure::invalid(detail));
+    }
+    Ok(mask(&text))
+}
+
+/// The details of an audit event, with what the caller has told the program.
+pub(super) fn with_message(details: String, message: &str) -> String {
+    if message.is_empty() {
+        details
+    } else {
+        format!("{details}, message: {message}")
+    }
 }
 
 /// The details of an audit event, with the reason for the change if the caller gave one.

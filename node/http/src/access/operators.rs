@@ -6,22 +6,22 @@ use axum::{Json, http::StatusCode};
 use caxton_access::{
     service::ChangeAccessError,
     service_tokens::LIFETIME_MS,
-    state::{Access, OperatorRow, RoleGrant},
+    state::{Access, CreationKind, OperatorRow, RoleGrant},
 };
 use caxton_api::{
     codes,
     queries::PageQuery,
-    types::{NewDeployerKey, Operator, OperatorSpec, Page, ServiceToken, counted},
+    types::{NewDeployerKey, NewServiceToken, Operator, OperatorSpec, Page, ServiceToken, counted},
 };
-use caxton_capabilities::{IssuerPublic, Name};
+use caxton_capabilities::{IssuerPublic, Name, Reason, Scopes};
 use caxton_config::identities::Identity;
 
-use super::{change_record, missing};
+use super::{api_keys, change_record, descendants::Descendants, missing};
 use crate::{
     access::saved,
     authority::failed,
     call::Call,
-    convert::rfc3339_ms,
+    convert::{rfc3339_ms, words},
     extract::shown,
     join_tokens::ca,
     page::{limit, page},
@@ -122,7 +122,8 @@ pub(crate) async fn set_operator(call: &Call) -> Answer<Plan<'_>> {
             .contains_key(&wanted),
     );
     let edit = Edit::new(format!("{verb} operator {wanted}: {words}"), change);
-    let edit = edit.details(words.replace('→', "to"));
+    let edit = (edit.details(words.replace('→', "to")))
+        .grants(call, CreationKind::Operator.named(&wanted));
     Ok(edit.respond(move || Ok((status, Json(find_operator(node, &wanted)?)))))
 }
 
@@ -143,9 +144,13 @@ pub(crate) async fn delete_operator(call: &Call) -> Answer<Plan<'_>> {
         "API key",
     );
     let tenants = counted(access.tenants_of(&name).len(), "tenant");
-    let effect = format!(
+    let mut effect = format!(
         "deletes operator {name} with {keys}, revokes their certificates, and leaves {tenants} without an owner; the name cannot be used again"
     );
+    let descendants = Descendants::of(call, CreationKind::Operator.named(&name));
+    if call.is_dry_run {
+        effect += &descendants.settle(call).await?.clauses();
+    }
     // A revocation needs no key of the CA, and ends the operator's access as well.
     let revoke = format!("caxton revoke operator {name}");
     let ca = match &node.cluster {
@@ -160,7 +165,12 @@ pub(crate) async fn delete_operator(call: &Call) -> Answer<Plan<'_>> {
         }
         call.edit(Edit::new(effect, |access| access.delete_operator(&name)))
             .await?;
-        Ok(Done::without_event(StatusCode::NO_CONTENT))
+        let consequences = descendants.settle(call).await?;
+        Ok(if consequences.is_empty() {
+            Done::without_event(StatusCode::NO_CONTENT)
+        } else {
+            Done::without_event(Json(consequences))
+        })
     }))
 }
 
@@ -190,8 +200,10 @@ fn deployer_key(call: &Call, key: String, public: Option<String>) -> Answer<Plan
     let details = format!("deployer key {}", shown(&key));
     let verb = if public.is_some() { "adds" } else { "deletes" };
     let effect = format!("{verb} {details} of operator {operator}");
+    let creation = CreationKind::DeployerKey.named(format!("{operator} {key}"));
     let change = move |access: &mut Access| access.set_deployer(&operator, key, public, made);
     Ok(Edit::new(effect, change)
+        .grants(call, creation)
         .details(details)
         .respond(|| current(call)))
 }
@@ -209,11 +221,31 @@ pub(crate) async fn reinstate_operator(call: &Call) -> Answer<Plan<'_>> {
 }
 
 pub(crate) async fn make_service_token(call: &Call) -> Answer<Plan<'_>> {
+    let (new, own): (NewServiceToken, _) = (call.body()?, &call.caller.key_owner.scopes);
+    let mut scopes = api_keys::scopes(&new.scopes)?;
+    if scopes.is_everything() {
+        scopes = Scopes::clone(own);
+    }
+    if !own.include(&scopes) {
+        let detail = format!(
+            "the credential of this request has only the scopes: {}",
+            words(own.iter()).join(", ")
+        );
+        return Err(Failure::new(codes::FORBIDDEN, detail)
+            .remedy("ask for scopes within those, or for none")
+            .reason(Reason::WiderThanSource));
+    }
     let effect = format!("issues a service token to {}", call.caller.principal);
     Ok(Plan::new(effect, async move {
         // The token is issued only if its event is on disk.
-        let (token, expires_ms) = call.context.credentials.service_token(&call.caller).await?;
+        let shown = words(scopes.iter());
+        let (token, expires_ms) = call
+            .context
+            .credentials
+            .service_token(&call.caller, scopes)
+            .await?;
         let token = ServiceToken {
+            scopes: shown,
             token: token.to_string(),
             expires_at: rfc3339_ms(expires_ms),
             renew_at: rfc3339_ms(expires_ms.saturating_sub(LIFETIME_MS / 3)),

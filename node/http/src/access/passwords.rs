@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use axum::Json;
 use caxton_access::{
     password::{CodeSecret, PasswordRow, WeakPassword, base32, check_strength},
-    state::Access,
+    state::{Access, CreationKind},
 };
 use caxton_actors::ports::unix_ms;
 use caxton_api::{
@@ -107,6 +107,17 @@ pub(crate) async fn set_password(call: &Call) -> Answer<Plan<'_>> {
     };
     let effect =
         format!("sets the password of operator {operator}, with a new secret for one-time codes");
+    // An administrator gives an operator a way to sign in that needs no key. Other callers would outlive their credential by it.
+    let is_lasting = call.context.may(&call.caller, &call.lasting_action());
+    let lineage = if is_lasting {
+        call.lasting_lineage()
+    } else {
+        call.lineage(false).await?
+    };
+    let (creation, lineage) = (
+        CreationKind::Password.named(&operator),
+        lineage.acting_for(&operator),
+    );
     let change = move |access: &mut Access| {
         // The owner has no row until something is stored about them.
         if !access.operators.contains_key(&operator) {
@@ -115,6 +126,7 @@ pub(crate) async fn set_password(call: &Call) -> Answer<Plan<'_>> {
         access.set_password(&operator, Some(row), &record)
     };
     Ok(Edit::new(effect, change)
+        .creates(call, creation, lineage)
         .details("set")
         .respond(|| Ok(Json(factor))))
 }

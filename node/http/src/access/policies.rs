@@ -6,7 +6,7 @@ use axum::Json;
 use caxton_access::{
     lockout::Lockouts,
     service::{Author, ChangeAccessError, documents},
-    state::{Access, PolicyRow},
+    state::{Access, CreationKind, PolicyRow},
 };
 use caxton_actors::ports::unix_ms;
 use caxton_api::{
@@ -76,7 +76,12 @@ pub(crate) async fn apply_policy(call: &Call) -> Answer<Plan<'_>> {
     };
     let (wanted, put) = (name.clone(), (by.clone(), unix_ms(node.environment.now())));
     let change = move |access: &mut Access| {
-        if !is_same || body.if_version.is_some() {
+        // The text in force needs no version: there is no unseen change that it could overwrite.
+        if access
+            .policies
+            .get(&wanted)
+            .is_none_or(|row| row.text != body.text)
+        {
             access.put_policy(&wanted, body.text, put, body.if_version)?;
         }
         Ok(())
@@ -94,6 +99,7 @@ pub(crate) async fn apply_policy(call: &Call) -> Answer<Plan<'_>> {
         (before.engine.clone(), Lockouts::default())
     };
     let (effect, locked_out) = (format!("policy {name} {outcome}"), lockouts.lines());
+    let creation = CreationKind::Policy.named(&name);
     let report = move |access: &Access, engine: &Engine| {
         let row = access.policies.get(&name);
         let row = row.ok_or_else(|| missing("policy", name.as_str()))?;
@@ -111,7 +117,12 @@ pub(crate) async fn apply_policy(call: &Call) -> Answer<Plan<'_>> {
     let preview = report.clone();
     let preview = async move { preview(&planned, &engine) };
     Ok(Plan::with_preview(preview, async move {
-        call.edit(Edit::new(effect, change).force(force)).await?;
+        call.edit(
+            Edit::new(effect, change)
+                .force(force)
+                .grants(call, creation),
+        )
+        .await?;
         let now = node.access.in_force();
         let applied = report(&now.access, &now.engine)?;
         Ok(Done::without_event((saved(existed), applied)))

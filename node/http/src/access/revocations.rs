@@ -1,16 +1,18 @@
 //! Revocations of tokens, keys, operators, agents, entities and deployments.
 
 use axum::{Json, http::StatusCode};
-use caxton_access::state::{Access, ChangeError, ChangeRecord, deployment};
+use caxton_access::state::{
+    Access, ChangeError, ChangeRecord, Creation, CreationKind, Level, deployment,
+};
 use caxton_api::{
     queries::{PageQuery, ReinstateQuery},
-    types::{AccessRevocation, NewAccessRevocation, Page, Reinstated, counted},
+    types::{AccessRevocation, Consequences, NewAccessRevocation, Page, Reinstated, counted},
 };
 use caxton_audit::EventType;
 use caxton_capabilities::{Address, Name, ParseNameError, PolicyAction, ResourceId, TokenId};
 use caxton_cluster::directory::member_of;
 
-use super::{change_record, missing, with_reason};
+use super::{change_record, descendants::Descendants, missing, with_reason};
 use crate::{
     agents::agent_record,
     app::App,
@@ -133,12 +135,26 @@ impl Revoked {
         }
     }
 
-    fn apply(&self, access: &mut Access, record: ChangeRecord) -> Result<(), ChangeError> {
+    /// It as the source of other credentials, if it can be one.
+    fn source(&self) -> Option<Creation> {
+        match self {
+            Self::Key(name) => Some(CreationKind::Key.named(name)),
+            Self::Operator(name) => Some(CreationKind::Operator.named(name)),
+            Self::Token(_) | Self::Agent(_) | Self::Deployment(..) => None,
+        }
+    }
+
+    fn apply(
+        &self,
+        access: &mut Access,
+        record: ChangeRecord,
+        level: Level,
+    ) -> Result<(), ChangeError> {
         match self {
             Self::Token(id) => access.revoke_token(*id, record),
             Self::Key(name) => access.revoke_key(name, record),
             Self::Operator(name) => access.revoke_operator(name, Some(record)),
-            Self::Agent(address) => access.revoke_agent(address, record),
+            Self::Agent(address) => access.revoke_agent(address, record, level),
             Self::Deployment(address, number) => access.revoke_deployment(address, *number, record),
         }
     }
@@ -190,12 +206,17 @@ pub(super) async fn plan(call: &Call, new: NewAccessRevocation) -> Answer<Plan<'
     let (kind, id) = revoked.kind_and_id();
     let revocation = shape(kind, id, &record);
     let details = with_reason(format!("{}:{}", revocation.kind, revocation.id), &record);
-    let (effect, event) = (
+    let (mut effect, event) = (
         revoked.effect(&node.access.in_force().access),
         revoked.event(),
     );
+    let descendants = revoked.source().map(|source| Descendants::of(call, source));
+    if let Some(descendants) = descendants.as_ref().filter(|_| call.is_dry_run) {
+        effect += &descendants.settle(call).await?.clauses();
+    }
+    let level = call.level(PolicyAction::Freeze)?;
     let is_agent = matches!(revoked, Revoked::Agent(_) | Revoked::Deployment(..));
-    let edit = Edit::new(effect, move |access| revoked.apply(access, record));
+    let edit = Edit::new(effect, move |access| revoked.apply(access, record, level));
     Ok(edit
         .event(event)
         .details(details)
@@ -213,6 +234,9 @@ pub(super) async fn plan(call: &Call, new: NewAccessRevocation) -> Answer<Plan<'
             };
             if let Some(devices) = node.devices.as_ref().filter(|_| is_agent) {
                 await_also(&mut revocation, words(&devices.confirm().await.awaited));
+            }
+            if let Some(descendants) = descendants {
+                revocation.consequences = descendants.settle(call).await?;
             }
             Ok(Json(revocation))
         }))
@@ -270,9 +294,18 @@ pub(crate) async fn reinstate_agent(call: &Call) -> Answer<Plan<'_>> {
     // SECURITY: a misspelt `entity` must not reinstate the whole agent.
     call.query::<ReinstateQuery>()?;
     let (node, address) = (call.node()?, call.agent_or_entity()?);
+    let (access, whole) = (call.context.access(), address.without_entity());
+    // A misspelt name must not look like a reinstatement, nor that of an entity whose whole agent is revoked.
+    if !access.agents.contains_key(&address)
+        && !access.agents.contains_key(&*whole)
+        && is_in_directory(node, &whole)
+    {
+        let reason = format!("{} is not revoked", described(&address));
+        return Ok(Plan::unchanged(&reason, StatusCode::NO_CONTENT));
+    }
     let enrolled = (node.devices.as_ref()).filter(|devices| devices.enrolment(&address).is_some());
-    let agent = address.clone();
-    let change = move |access: &mut Access| access.reinstate_agent(&agent);
+    let (agent, level) = (address.clone(), call.level(PolicyAction::Freeze)?);
+    let change = move |access: &mut Access| access.reinstate_agent(&agent, level);
     let Some(devices) = enrolled else {
         let effect = format!(
             "reinstates {}: it sends and receives again",
@@ -288,6 +321,9 @@ pub(crate) async fn reinstate_agent(call: &Call) -> Answer<Plan<'_>> {
         format!("reinstates agent {address} and forgets its key: the device must enrol again");
     let preview = call.try_edit(Edit::new(effect, change.clone()));
     Ok(Plan::with_preview(preview, async move {
+        call.try_edit(Edit::new("", change.clone()))
+            .await
+            .map(drop)?;
         // SECURITY: the key goes first, so that a stolen device cannot connect between the two changes.
         let key_forgotten = devices.forget_key(&address).await?;
         if !key_forgotten {
@@ -312,6 +348,7 @@ fn shape(kind: &str, id: String, record: &ChangeRecord) -> AccessRevocation {
         reason: record.reason.clone(),
         effective_on: Vec::new(),
         awaited: Vec::new(),
+        consequences: Consequences::default(),
     }
 }
 

@@ -1,7 +1,7 @@
 //! What the owner of a tenant decides without being an administrator: its teams, and the roles of groups in it.
 
 use axum::http::StatusCode;
-use caxton_access::state::Team;
+use caxton_access::state::{CreationKind, Team};
 use caxton_api::types::TeamSpec;
 use caxton_capabilities::{Name, PolicyAction, Principal, ResourceId, Role, TenantId};
 
@@ -66,7 +66,9 @@ pub(crate) async fn set_team(call: &Call) -> Answer<Plan<'_>> {
             operators.join(", ")
         )
     };
-    let edit = Edit::new(effect, move |access| access.set_team(&team, &members));
+    let creation = CreationKind::Team.named(&team);
+    let edit =
+        Edit::new(effect, move |access| access.set_team(&team, &members)).grants(call, creation);
     Ok(edit.respond(|| Ok(StatusCode::NO_CONTENT)))
 }
 
@@ -97,8 +99,11 @@ async fn set_role(call: &Call, is_held: bool) -> Answer<Plan<'_>> {
     } else {
         format!("takes the role {role}@{tenant} from group {}", shown(group))
     };
+    let creation = CreationKind::Role.named(format!("{role}@{tenant} {group}"));
     let edit = Edit::new(effect, move |access| {
         access.set_group_role(&tenant, group, role, is_held)
     });
-    Ok(edit.respond(|| Ok(StatusCode::NO_CONTENT)))
+    Ok(edit
+        .grants(call, creation)
+        .respond(|| Ok(StatusCode::NO_CONTENT)))
 }

@@ -2,16 +2,15 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, atomic::Ordering},
+    sync::Arc,
 };
 
 use axum::{Json, http::StatusCode};
 use caxton_access::{
     service::ChangeAccessError,
-    state::{Access, Team, TenantRow, of_tenant},
+    state::{Access, Level, Team, TenantRow, of_tenant},
 };
 use caxton_actors::{
-    gateway::AgentPort,
     ports::{AgentRecord, Ledger as _, unix_ms},
     registry::PageOf,
 };
@@ -23,7 +22,7 @@ use caxton_api::{
 use caxton_capabilities::{PolicyAction, ResourceId, TenantId};
 use caxton_cluster::directory;
 
-use super::{change_record, erasure, missing, teams::permit_owner};
+use super::{change_record, erasure, missing, teams::permit_owner, usage::AgentsByTenant};
 use crate::{
     access::saved,
     app::App,
@@ -118,9 +117,9 @@ pub(crate) async fn set_tenant(call: &Call) -> Answer<Plan<'_>> {
     let verb = find_tenant(node, &tenant).map_or("creates", |_exists| "changes");
     let effect = format!("{verb} tenant {tenant}: {limits}");
     let status = saved(node.access.in_force().access.tenants.contains_key(&tenant));
-    let changed = tenant.clone();
+    let (changed, level) = (tenant.clone(), call.level(PolicyAction::TenantAdmin)?);
     let edit = Edit::new(effect, move |access| {
-        access.change_tenant(&changed, quota, change, made)
+        access.change_tenant(&changed, quota, change, made, level)
     });
     Ok(edit.respond(move || Ok((status, Json(find_tenant(node, &tenant)?)))))
 }
@@ -147,8 +146,13 @@ pub(crate) async fn delete_tenant(call: &Call) -> Answer<Plan<'_>> {
         "deletes tenant {tenant}: {agents} with their entities, keys, messages and dead letters, {external}, its teams, and all roles in it"
     );
     let (record, changed) = (change_record(node, None)?, tenant.clone());
+    // The permit is either the owner's or one for the cluster.
+    let level = match node.requested().action {
+        PolicyAction::ClusterAdmin => Level::Cluster,
+        action => call.level(action)?,
+    };
     let edit = Edit::new(effect, move |access| {
-        access.begin_deletion(&changed, record)
+        access.begin_deletion(&changed, record, level)
     });
     Ok(edit.respond(move || {
         let row = node.access.in_force().access.tenants.get(&tenant).cloned();
@@ -207,12 +211,15 @@ pub(crate) async fn unblock_tenant(call: &Call) -> Answer<Plan<'_>> {
 fn block(call: &Call, on: bool) -> Answer<Plan<'_>> {
     let (node, tenant): (_, TenantId) = (call.node()?, call.name("tenant")?);
     find_tenant(node, &tenant)?;
-    let record = change_record(node, None)?;
+    let (record, level) = (
+        change_record(node, None)?,
+        call.level(PolicyAction::Freeze)?,
+    );
     let agents = dry_run::agents(node, |agent, _| agent.tenant == tenant);
     let verb = if on { "stops" } else { "unblocks" };
     let (effect, changed) = (format!("{verb} tenant {tenant}: {agents}"), tenant.clone());
     let edit = Edit::new(effect, move |access| {
-        access.block_tenant(&changed, record, on)
+        access.block_tenant(&changed, record, on, level)
     });
     Ok(edit.then(move |_reached| async move {
         if let Some(devices) = node.devices.as_ref().filter(|_| on) {
@@ -223,7 +230,7 @@ fn block(call: &Call, on: bool) -> Answer<Plan<'_>> {
 }
 
 /// When the first agent of each tenant was created, on any member. This is the start of tenants that no operator created.
-fn begun(node: &App) -> BTreeMap<TenantId, u64> {
+pub(super) fn begun(node: &App) -> BTreeMap<TenantId, u64> {
     let mut begun = first_agents(node.store.agents().unwrap_or_default());
     if let Some(cluster) = &node.cluster {
         let state = cluster.state().borrow().clone();
@@ -276,49 +283,6 @@ fn shape(
         teams: BTreeMap::new(),
         created_at: rfc3339_ms(made),
         created_by: row.map_or_else(|| "node".to_owned(), |row| row.made.by.clone()),
-    }
-}
-
-/// The agents of all tenants. A list reads them once, not for each of its tenants.
-struct AgentsByTenant {
-    begun: BTreeMap<TenantId, u64>,
-    in_cluster: BTreeMap<TenantId, u64>,
-    /// Agents and shards.
-    on_node: BTreeMap<TenantId, Vec<Arc<AgentPort>>>,
-}
-
-impl AgentsByTenant {
-    fn read(node: &App) -> Self {
-        let mut all = Self {
-            begun: begun(node),
-            in_cluster: BTreeMap::new(),
-            on_node: BTreeMap::new(),
-        };
-        for (agent, _) in dry_run::all_agents(node) {
-            *all.in_cluster.entry(agent.tenant).or_default() += 1;
-        }
-        for port in node.tree.gateway.routes().units() {
-            let tenant = port.address.tenant.clone();
-            all.on_node.entry(tenant).or_default().push(port);
-        }
-        all
-    }
-
-    /// The agents of the tenant in the whole cluster, and their use of this node.
-    fn usage(&self, tenant: &TenantId, node: &App) -> BTreeMap<String, u64> {
-        let own = || self.on_node.get(tenant).into_iter().flatten();
-        let agents = self.in_cluster.get(tenant).copied().unwrap_or(0);
-        // An agent and its shards share their counters.
-        let statuses: BTreeMap<_, _> = own()
-            .map(|port| (&port.address.agent, &port.status))
-            .collect();
-        let memory = (statuses.values()).map(|status| status.memory_bytes.load(Ordering::Relaxed));
-        let stored = node.store.meter().of(tenant).stored;
-        BTreeMap::from([
-            ("agents".to_owned(), agents),
-            ("memory_bytes".to_owned(), memory.sum()),
-            ("storage_bytes".to_owned(), stored.total()),
-        ])
     }
 }
 

@@ -125,11 +125,9 @@ fn event(record: &Record) -> Option<Event> {
 }
 
 fn is_routine(event: &Event) -> bool {
-    let action = event.action.as_str();
-    let is_read = action
-        .split_once(" GET ")
-        .is_some_and(|(action, _)| READS.contains(&action));
-    event.event_type == EventType::AuthorizationAllow && (is_read || action.starts_with("send "))
+    let (verb, request) = event.verb_and_request();
+    let is_read = READS.contains(&verb) && request.is_some_and(|line| line.starts_with("GET "));
+    event.event_type == EventType::AuthorizationAllow && (is_read || verb == "send")
 }
 
 /// A search of this node's log. It blocks.

@@ -14,7 +14,7 @@ use axum::{
 use caxton_access::{
     password::{Attempt, PasswordRow},
     service::Author,
-    state::{Access, ChangeError, ChangeRecord, KeyRow},
+    state::{Access, ChangeError, ChangeRecord, CreationKind, KeyRow, Lineage},
 };
 use caxton_actors::ports::unix_ms;
 use caxton_api::{codes, types::SecretText};
@@ -29,6 +29,7 @@ use super::ConsoleService;
 use crate::{
     access::passwords::{next_row, require_strength},
     authenticate::origin,
+    credentials::check_lineage,
     extract::{UnauthenticatedRequest, any_body, parse, shown},
     permit::Shared,
     problem::{Answer, Failure},
@@ -107,8 +108,8 @@ struct SessionKey {
 }
 
 impl SessionKey {
-    fn add_to(&self, access: &mut Access) -> Result<(), ChangeError> {
-        access.add_login(&self.name, self.row.clone())
+    fn add_to(&self, access: &mut Access, lineage: Lineage) -> Result<(), ChangeError> {
+        access.add_login(&self.name, self.row.clone(), lineage)
     }
 
     fn issued(self) -> LoggedIn {
@@ -138,6 +139,7 @@ impl ConsoleService {
             },
             expires_ms: environment.expiry_ms().saturating_add(lifetime_ms),
             login: Some(groups),
+            has_lineage: true,
             revoked: None,
         };
         let name = format!("console-{}", hex(digest.get(..8).unwrap_or_default()));
@@ -240,6 +242,14 @@ impl ConsoleService {
             let reason = "the password or the code is not valid";
             return Err(self.refuse(origin, &actor, reason, NOT_VALID).await);
         }
+        let creation = CreationKind::Password.named(&operator);
+        if let (Some(_), Err(reason)) = (
+            &verified,
+            check_lineage(app, &creation, origin.trusted_address()),
+        ) {
+            let public = format!("the password is no longer valid: {reason}");
+            return Err(self.refuse(origin, &actor, reason.text(), &public).await);
+        }
         let successor = successor.unwrap_or(Ok(None));
         let (key, settings) = (
             self.key(&operator, BTreeSet::new(), &app.environment.bytes::<16>()),
@@ -267,7 +277,10 @@ impl ConsoleService {
                     };
                     access.set_password(&operator, Some(successor.after(verified)), &record)?;
                 }
-                key.add_to(access)?;
+                key.add_to(
+                    access,
+                    access.lineage(&creation).cloned().unwrap_or_default(),
+                )?;
             }
             Ok(attempt)
         };
@@ -395,7 +408,7 @@ impl ConsoleService {
                     operator,
                     force: false,
                 },
-                |access| key.add_to(access),
+                |access| key.add_to(access, Lineage::default()),
             )
             .await?;
         // An operator can have several identities, and the event of the session names none.

@@ -1,12 +1,13 @@
 //! Grants of secrets to agents. A grant can be made before its agent is deployed, and ends with that agent.
 
-use caxton_access::state::{ALL_AGENTS, Access};
+use caxton_access::state::{ALL_AGENTS, Access, ChangeError, CreationKind};
 use caxton_actors::ports::unix_ms;
-use caxton_capabilities::{ExternalKind, Name, PolicyAction};
+use caxton_capabilities::{Address, ExternalKind, Name, PolicyAction};
 
 use super::{rows::resource, secrets::current};
 use crate::{
     call::Call,
+    dry_run::all_agents,
     extract::name,
     plan::{Edit, Plan},
     problem::Answer,
@@ -25,8 +26,25 @@ async fn change(call: &Call, is_granted: bool) -> Answer<Plan<'_>> {
         format!("revokes the grant of secret {secret} to agent {agent}")
     };
     let now_ms = unix_ms(call.context.now());
-    let change = move |access: &mut Access| access.set_granted(&secret, agent, is_granted, now_ms);
-    Ok(Edit::new(effect, change).respond(|| current(call)))
+    let creation = CreationKind::SecretGrant.named(format!("{secret} {agent}"));
+    let is_named = |other: &Address| other.tenant == secret.tenant && other.agent.as_str() == agent;
+    let is_known = !is_granted
+        && (agent == ALL_AGENTS
+            || all_agents(call.node()?)
+                .iter()
+                .any(|(other, _)| is_named(other)));
+    let change = move |access: &mut Access| match access
+        .set_granted(&secret, agent, is_granted, now_ms)
+    {
+        // The name is not misspelt, so the grant was revoked before.
+        Err(ChangeError::Unknown { .. }) if is_known && access.secrets.contains_key(&secret) => {
+            Ok(())
+        }
+        result => result,
+    };
+    Ok(Edit::new(effect, change)
+        .grants(call, creation)
+        .respond(|| current(call)))
 }
 
 pub(crate) async fn grant_secret(call: &Call) -> Answer<Plan<'_>> {

@@ -92,7 +92,9 @@ pub(crate) async fn set_hook(call: &Call) -> Answer<Plan<'_>> {
         row.secret,
         described(&agent)
     );
-    let edit = Edit::new(effect, move |access| access.set_hook(&address, row));
+    let creation = caxton_access::state::CreationKind::Hook.named(&address);
+    let edit =
+        Edit::new(effect, move |access| access.set_hook(&address, row)).grants(call, creation);
     Ok(edit.event(event).respond(|| Ok(Json(shown))))
 }
 

@@ -201,9 +201,10 @@ pub(crate) async fn set_model(call: &Call) -> Answer<Plan<'_>> {
         )));
     }
     // Each call checks the address again, so a name that cannot be resolved now is accepted.
-    let checked = tokio::time::timeout(CHECK_TIMEOUT, async {
-        node.external.client(&address.tenant).check(&to).await
-    })
+    let checked = tokio::time::timeout(
+        CHECK_TIMEOUT,
+        node.external.check_destination(&address.tenant, &to),
+    )
     .await;
     if let Ok(Err(failure)) = checked
         && failure.kind == FailureKind::Denied

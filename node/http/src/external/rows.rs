@@ -107,9 +107,9 @@ pub(super) async fn permit_write<'a>(
     // A caller who may do neither does not learn what exists.
     let (action, event) = if exists && (may(PolicyAction::Configure) || may(PolicyAction::Register))
     {
-        (PolicyAction::Configure, EventType::ResourceUpdated)
+        (PolicyAction::Configure, EventType::AdminUpdated)
     } else {
-        (PolicyAction::Register, EventType::ResourceCreated)
+        (PolicyAction::Register, EventType::AdminCreated)
     };
     let node = call.permit(action, resource(kind, name)).await?;
     if !exists {

@@ -28,6 +28,7 @@ const PAUSES_MS: [u64; 3] = [50, 100, 200];
 struct Selection {
     tenant: Option<TenantId>,
     state: Option<String>,
+    deployed_by: Option<String>,
     cursor: Option<String>,
 }
 
@@ -47,8 +48,9 @@ impl Forwarding {
         next: Next,
     ) -> Answer<Response> {
         let selection = Query::<Selection>::try_from_uri(request.uri()).ok();
-        // The directory does not have the states of agents.
-        let selection = selection.filter(|selection| selection.state.is_none());
+        // The directory does not have the states and deployers of agents.
+        let selection = selection
+            .filter(|selection| selection.state.is_none() && selection.deployed_by.is_none());
         let Some(Query(selection)) = selection else {
             return self.ask_all(Merge::List(list), request, next).await;
         };

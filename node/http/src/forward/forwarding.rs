@@ -26,11 +26,12 @@ use super::{
     locations::{Leader, Locations},
     peers::{Outgoing, Peers, SendError, no_leader},
     routes,
-    wire::{Headers, Proof},
+    wire::{Headers, Proof, VerifiedKey},
 };
 use crate::{
     app::App,
     cards,
+    convert::words,
     extract::{Caller, Method, UnauthenticatedRequest},
     observe::traceparent,
     permit::HandlerContext,
@@ -315,11 +316,15 @@ impl Forwarding {
 
     /// What identifies the caller on another node.
     fn proof(&self, caller: &Caller) -> Answer<Proof> {
-        let is_token = match caller.method {
+        let forwarded_by = caller.origin.forwarded_by.as_deref();
+        if let Some(verified) = forwarded_by.and_then(|by| by.verified.clone()) {
+            return Ok(Proof::Verified(verified));
+        }
+        let token_scopes = match caller.method {
             Method::Jwt | Method::Local | Method::Webhook => return Ok(Proof::Header),
             Method::Certificate => return Ok(Proof::Certificate(caller.chain.to_vec())),
-            Method::ApiKey => false,
-            Method::ServiceToken => true,
+            Method::ApiKey => None,
+            Method::ServiceToken => Some(words(caller.key_owner.scopes.iter())),
         };
         // Only this node knows its service tokens. The other one can verify the API key behind one.
         let key = caller
@@ -335,7 +340,7 @@ impl Forwarding {
             let from = caller.origin.trusted_address();
             in_force.keys.authenticate(key, now_ms, from).map(drop)
         };
-        proof_of_key(key, is_token, is_listed, is_valid)
+        proof_of_key(key, token_scopes, is_listed, is_valid)
     }
 }
 
@@ -372,20 +377,21 @@ pub(super) fn head(
 /// What identifies the holder of an API key, or of a service token that was obtained with it.
 fn proof_of_key(
     key: [u8; 32],
-    is_token: bool,
+    token_scopes: Option<Vec<String>>,
     is_listed: bool,
     is_valid: impl Fn(&[u8; 32]) -> Result<(), Reason>,
 ) -> Answer<Proof> {
-    if is_listed {
-        return Ok(if is_token {
-            Proof::ApiKey(key)
-        } else {
-            Proof::Header
-        });
+    if !is_listed {
+        is_valid(&key)
+            .map_err(|reason| Failure::new(codes::UNAUTHENTICATED, reason.text()).reason(reason))?;
+    } else if token_scopes.is_none() {
+        return Ok(Proof::Header);
     }
-    is_valid(&key)
-        .map_err(|reason| Failure::new(codes::UNAUTHENTICATED, reason.text()).reason(reason))?;
-    Ok(Proof::OwnerKey)
+    let digest = is_listed.then_some(key);
+    Ok(Proof::Verified(VerifiedKey {
+        digest,
+        token_scopes,
+    }))
 }
 
 /// Runs an authenticated request on the node that can answer it, which is another one only if this is a node of a cluster
@@ -449,10 +455,16 @@ mod tests {
     #[test]
     fn key_that_was_deleted_during_its_request_is_not_the_key_of_the_owner() {
         let proof = |is_listed, valid: Result<(), Reason>| {
-            proof_of_key([7; 32], true, is_listed, |_key| valid).ok()
+            proof_of_key([7; 32], Some(Vec::new()), is_listed, |_key| valid).ok()
         };
-        assert_eq!(proof(true, Ok(())), Some(Proof::ApiKey([7; 32])));
-        assert_eq!(proof(false, Ok(())), Some(Proof::OwnerKey));
+        let token = |digest| {
+            Some(Proof::Verified(VerifiedKey {
+                digest,
+                token_scopes: Some(Vec::new()),
+            }))
+        };
+        assert_eq!(proof(true, Ok(())), token(Some([7; 32])));
+        assert_eq!(proof(false, Ok(())), token(None));
         assert_eq!(proof(false, Err(Reason::UnknownApiKey)), None);
     }
 }

@@ -43,6 +43,7 @@ pub(super) use leaders::at_leader;
 pub(super) use merge::agent_key;
 pub(super) use peers::AnsweredElsewhere;
 pub(super) use runs::searched_partitions;
-pub(super) use serve::{ApiService, ForwardedBy, VerifiedKey};
+pub(super) use serve::{ApiService, ForwardedBy};
+pub(crate) use wire::VerifiedKey;
 #[cfg(any(test, fuzzing))]
 pub(super) use wire::is_call;

@@ -1,6 +1,6 @@
 //! Serves requests that other members forward, through the same routes and middleware as those of clients.
 
-use std::{fmt, net::IpAddr, sync::Arc};
+use std::{net::IpAddr, sync::Arc};
 
 use axum::{Router, body::Body, extract::Request};
 use caxton_mesh::{
@@ -15,7 +15,7 @@ use tower::ServiceExt as _;
 use super::{
     body,
     locations::Locations,
-    wire::{FORWARD, Headers, Proof, Reply, RequestHead, is_of_connection},
+    wire::{FORWARD, Headers, Proof, Reply, RequestHead, VerifiedKey, is_of_connection},
 };
 use crate::{app::App, permit::HandlerContext};
 
@@ -31,25 +31,6 @@ pub(crate) struct ForwardedBy {
     pub(crate) is_authority: bool,
     /// The client's credential, if only the member can verify it. Only from an authority.
     pub(crate) verified: Option<VerifiedKey>,
-}
-
-/// An API key that another node has verified.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum VerifiedKey {
-    /// The SHA-256 of the key behind a service token.
-    Digest([u8; 32]),
-    /// The key that the data folder of that node contains for the owner.
-    Owner,
-}
-
-/// Shows only the kind.
-impl fmt::Debug for VerifiedKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Digest(_) => "Digest",
-            Self::Owner => "Owner",
-        })
-    }
 }
 
 /// Serves the requests that other members forward.
@@ -150,8 +131,7 @@ impl ApiService {
         let mut request = request.map_err(|_other| "the request is malformed")?;
         let verified = match head.proof {
             Proof::Header => None,
-            Proof::ApiKey(key) => Some(VerifiedKey::Digest(key)),
-            Proof::OwnerKey => Some(VerifiedKey::Owner),
+            Proof::Verified(key) => Some(key),
             Proof::Certificate(chain) => {
                 let chain: Vec<_> = chain.into_iter().map(CertificateDer::from).collect();
                 let presented = self.context.credentials.present(&chain);

@@ -42,10 +42,24 @@ pub(super) enum Proof {
     Header,
     /// The client certificate of the connection: its chain, leaf first.
     Certificate(Vec<Vec<u8>>),
-    /// SHA-256 of the API key that a service token was obtained with.
-    ApiKey([u8; 32]),
-    /// The API key that the caller's data folder contains for the owner of the node, or a service token obtained with it.
-    OwnerKey,
+    /// A credential that only the node that was asked can verify.
+    Verified(VerifiedKey),
+}
+
+/// A service token, or the API key that the data folder of a node contains for the owner.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct VerifiedKey {
+    /// SHA-256 of the API key that a service token was obtained with; none for that key of the owner.
+    pub(crate) digest: Option<[u8; 32]>,
+    /// Set for a service token: its scopes, which can be narrower than those of the key.
+    pub(crate) token_scopes: Option<Vec<String>>,
+}
+
+/// Shows nothing of the key.
+impl fmt::Debug for VerifiedKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("VerifiedKey").finish_non_exhaustive()
+    }
 }
 
 /// Shows only the kind.
@@ -54,8 +68,7 @@ impl fmt::Debug for Proof {
         f.write_str(match self {
             Self::Header => "Header",
             Self::Certificate(_) => "Certificate",
-            Self::ApiKey(_) => "ApiKey",
-            Self::OwnerKey => "OwnerKey",
+            Self::Verified(_) => "Verified",
         })
     }
 }
@@ -136,7 +149,10 @@ mod tests {
             path: "/api/v1/tenants/acme/agents/one?x=1".to_owned(),
             headers,
             address: Some([192, 0, 2, 1].into()),
-            proof: Proof::ApiKey([7; 32]),
+            proof: Proof::Verified(VerifiedKey {
+                digest: Some([7; 32]),
+                token_scopes: None,
+            }),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::UNIX_EPOCH;
 
-use caxton_cluster::checks::{Check, CheckStatus, Facts, Fill, judge};
+use caxton_cluster::checks::{Check, CheckStatus, Facts, Fill, jobs::trouble, judge};
 use caxton_environment::disk::Space;
 use prometheus_client::{
     encoding::EncodeLabelSet,
@@ -57,6 +57,7 @@ pub(super) fn register(facts: &Facts, registry: &mut Registry) {
         Unit::Seconds,
         expiry,
     );
+    register_jobs(facts, registry);
     let mut gauge = |name: &str, help: &str, value: u64| {
         registry.register(name, help, gauge_of(value));
     };
@@ -100,6 +101,39 @@ pub(super) fn register(facts: &Facts, registry: &mut Registry) {
     gauge("caxton_audit_queue_max", help, max);
 }
 
+/// The last success and the backlog of each job in the background, and whether it fails.
+fn register_jobs(facts: &Facts, registry: &mut Registry) {
+    let [last, backlog, failing] = [(); 3].map(|()| Family::<_, Gauge>::default());
+    for job in facts.all_jobs() {
+        let at = job
+            .last_success
+            .and_then(|at| at.duration_since(UNIX_EPOCH).ok());
+        for (family, value) in [
+            (&last, at.unwrap_or_default().as_secs()),
+            (&backlog, job.backlog),
+            (&failing, trouble(&job, facts.now).is_some().into()),
+        ] {
+            let gauge = family.get_or_create(&[("name", job.name)]);
+            gauge.set(i64::try_from(value).unwrap_or(i64::MAX));
+        }
+    }
+    registry.register(
+        "caxton_job_last_success_timestamp_seconds",
+        "When a job in the background last succeeded, in Unix time; 0 if it has not since the start",
+        last,
+    );
+    registry.register(
+        "caxton_job_backlog",
+        "Items that wait for that job",
+        backlog,
+    );
+    registry.register(
+        "caxton_job_failing",
+        "1 while that job fails or hangs",
+        failing,
+    );
+}
+
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
@@ -120,7 +154,10 @@ mod tests {
             is_frozen: false,
             frozen_since: None,
             is_store_writable: true,
+            is_store_in_place: true,
             is_audit_writable: true,
+            audit_verification: None,
+            jobs: Vec::new(),
             disk_usage: caxton_cluster::checks::DiskUsage::default(),
             tenants: Vec::new(),
             blocked_receivers: 0,

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, ops::RangeInclusive};
 
 use axum::{Json, http::StatusCode};
-use caxton_access::service::InForce;
+use caxton_access::{service::InForce, state::CreationKind};
 use caxton_actors::ports::unix_ms;
 use caxton_api::{
     codes,
@@ -18,7 +18,7 @@ use caxton_devices::{AgentSettings, TokenRow, TokenTerms};
 
 use super::facts::devices;
 use crate::{
-    access::operator,
+    access::{lineage, operator},
     call::Call,
     convert::{rfc3339_ms, words},
     deploy_checks::{protocols, services},
@@ -49,6 +49,13 @@ pub(crate) async fn create_enrollment_token(call: &Call) -> Answer<Plan<'_>> {
     crate::access::tenants::admit(node, &tenant).await?;
     let label: Name = name("name", &new.name)?;
     let (lifetime_s, uses_max) = bounds(&new)?;
+    let mut sources = call.lineage(new.lasting).await?;
+    let lifetime_s = lineage::lifetime_s(
+        &sources,
+        node.environment.expiry_ms(),
+        new.expires_in_s,
+        lifetime_s,
+    )?;
     let mut groups: BTreeSet<Name> = set_of("group", &new.groups, GROUPS_MAX)?;
     let devices = devices(node)?;
     // SECURITY: a new key changes no other setting by itself, and the caller must be allowed to give all that the agent has.
@@ -112,7 +119,11 @@ pub(crate) async fn create_enrollment_token(call: &Call) -> Answer<Plan<'_>> {
     let effect = format!("creates an enrolment token for {purpose}, valid for {lifetime_s} s");
     Ok(Plan::new(effect, async move {
         let described = shape(&terms);
+        sources.limit(Some(terms.expires_ms));
+        let sources = sources.acting_for(&terms.created_by);
         let (id, secret) = devices.create_token(terms).await?;
+        call.store_lineage(CreationKind::EnrollmentToken.named(&id), sources, |_| ())
+            .await?;
         let details = format!(
             "token {id} for {purpose}, valid for {lifetime_s} s; rights: {}",
             described.rights.join(", ")

@@ -1,16 +1,18 @@
 //! Shows, approves and refuses held calls.
 
 use axum::Json;
-use caxton_actors::runs::{Approval, ApprovalState, Decision, FoundRun, SignalError};
+use caxton_actors::runs::{Approval, ApprovalState, Decision, FoundRun, SignalError, Words};
 use caxton_api::types::{self, NewDecision};
-use caxton_capabilities::{Digest, PolicyAction};
+use caxton_capabilities::{Digest, MessageId, PolicyAction};
+use tokio::task::spawn_blocking;
 
-use super::{access::find_by_id, view};
+use super::{access::find_by_id, lists::interrupted, view};
 use crate::{
-    access::{change_record, with_reason},
+    access::{change_record, line, with_message, with_reason},
     call::Call,
     convert,
     extract::shown,
+    permit::Permitted,
     plan::{Done, Plan},
     problem::{Answer, Failure},
 };
@@ -34,8 +36,13 @@ async fn find_approval(call: &Call) -> Answer<(FoundRun, Approval)> {
 }
 
 pub(crate) async fn get_approval(call: &Call) -> Answer<Json<types::Approval>> {
-    let (_, approval) = find_approval(call).await?;
+    let (run, approval) = find_approval(call).await?;
     let (mut shown, content) = (view::approval(&approval), &approval.call.content.0);
+    let all = spawn_blocking(move || run.details())
+        .await
+        .map_err(interrupted)??
+        .approvals;
+    shown.earlier_refusals = view::earlier_refusals(&approval, &all);
     // The end of the run deletes the content.
     if !content.is_empty() || approval.state == ApprovalState::Pending {
         (shown.content, shown.content_base64) = convert::content(content);
@@ -57,7 +64,17 @@ fn parse_digest(text: &str) -> Answer<Digest> {
 }
 
 async fn decide(call: &Call, is_approved: bool) -> Answer<Plan<'_>> {
-    let NewDecision { reason, digest } = call.body()?;
+    let NewDecision {
+        reason,
+        message,
+        digest,
+    } = call.body()?;
+    let message = line("message", message)?;
+    if is_approved && !message.is_empty() {
+        return Err(Failure::invalid(
+            "only a refusal has a `message`: an approved call is just made",
+        ));
+    }
     let digest = digest.as_deref().map(parse_digest).transpose()?;
     let change = change_record(&call.context.seen(&call.caller), reason)?;
     let (run, mut planned) = find_approval(call).await?;
@@ -75,12 +92,13 @@ async fn decide(call: &Call, is_approved: bool) -> Answer<Plan<'_>> {
         ),
         &change,
     );
+    let details = with_message(details, &message);
     // SECURITY: every key, token, certificate and session of an operator has the same principal, so each operator counts once.
     let decision = Decision {
         by: node.principal().clone(),
         at_ms: change.at_ms,
         is_approved,
-        reason: change.reason,
+        words: Words::new(&change.reason, &message),
     };
     if planned.has_decision(digest, &decision) {
         // The earlier decision may not be committed yet.
@@ -113,5 +131,26 @@ async fn decide(call: &Call, is_approved: bool) -> Answer<Plan<'_>> {
             .decide_approval(&run, step, digest, &decision)
             .await?;
         Ok(Done::new(details, Json(view::approval(&decided))))
+    }))
+}
+
+/// The warning before a replay of a run whose calls were refused. It has no notes, because the caller may not be an approver.
+pub(crate) async fn refusals_of(node: &Permitted, id: MessageId) -> Answer<String> {
+    let Some(run) = node.tree.gateway.find_run(id)? else {
+        return Ok(String::new());
+    };
+    let all = spawn_blocking(move || run.details())
+        .await
+        .map_err(interrupted)??
+        .approvals;
+    let last = all
+        .iter()
+        .rfind(|approval| approval.state == ApprovalState::Refused);
+    Ok(last.map_or_else(String::new, |refused| {
+        format!(
+            "; an operator has refused its call `{}` ({}), which it can ask for again",
+            refused.call.target,
+            refused.id()
+        )
     }))
 }

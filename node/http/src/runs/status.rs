@@ -11,7 +11,7 @@ use caxton_api::{
 };
 use caxton_capabilities::{
     Address,
-    PolicyAction::{ContentRead, Logs, Read, Stop},
+    PolicyAction::{Approve, ContentRead, Logs, Read, Stop},
 };
 use tokio::task::spawn_blocking;
 
@@ -22,7 +22,7 @@ use super::{
     view,
 };
 use crate::{
-    access::{change_record, with_reason},
+    access::{change_record, line, with_message, with_reason},
     call::Call,
     convert,
     permit::Permitted,
@@ -56,6 +56,14 @@ pub(crate) async fn get_run(call: &Call) -> Answer<Json<Run>> {
     if is_of_user {
         return Ok(Json(Run { result, ..summary }));
     }
+    let mut approvals = Vec::from_iter(details.approvals.iter().map(view::approval));
+    // SECURITY: a sender can read its run.
+    if !may(call, Approve, &record) {
+        let decisions = approvals
+            .iter_mut()
+            .flat_map(|approval| &mut approval.decisions);
+        decisions.for_each(|decision| decision.reason.clear());
+    }
     let spent = || details.steps.iter().map(|step| step.spent);
     Ok(Json(Run {
         calls: Some(
@@ -69,7 +77,7 @@ pub(crate) async fn get_run(call: &Call) -> Answer<Json<Run>> {
                 .fold(0, u64::saturating_add),
         ),
         steps: details.steps.iter().map(view::step).collect(),
-        approvals: details.approvals.iter().map(view::approval).collect(),
+        approvals,
         result,
         // SECURITY: it can name the functions of the program, and quote its errors.
         reason: record
@@ -96,7 +104,12 @@ async fn sees_content(call: &Call, run: &RunRecord) -> Answer<bool> {
 }
 
 pub(crate) async fn cancel_run(call: &Call) -> Answer<Plan<'_>> {
-    let CancelRun { reason, force } = call.body()?;
+    let CancelRun {
+        reason,
+        message,
+        force,
+    } = call.body()?;
+    let message = line("message", message)?;
     if force && call.caller.user.is_some() {
         return Err(Failure::invalid(
             "an end user cannot skip the compensation of a run: omit `force`",
@@ -135,10 +148,11 @@ pub(crate) async fn cancel_run(call: &Call) -> Answer<Plan<'_>> {
         format!("run {}{}", record.id, if force { ", forced" } else { "" }),
         &change,
     );
+    let details = with_message(details, &message);
     let cancellation = Cancellation {
         by: node.principal().clone(),
         at_ms: change.at_ms,
-        reason: change.reason,
+        reason: message,
         is_forced: force,
     };
     Ok(Plan::new(effect, async move {

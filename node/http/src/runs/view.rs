@@ -64,7 +64,8 @@ pub(super) fn approval(approval: &Approval) -> types::Approval {
             by: decision.by.to_string(),
             at: rfc3339_ms(decision.at_ms),
             approved: decision.is_approved,
-            reason: decision.reason.clone(),
+            reason: decision.words.note().to_owned(),
+            message: decision.words.message().to_owned(),
         });
     types::Approval {
         id: approval.id(),
@@ -80,9 +81,34 @@ pub(super) fn approval(approval: &Approval) -> types::Approval {
         requested_at: rfc3339_ms(approval.requested_ms),
         expires_at: rfc3339_ms(approval.expires_ms()),
         decisions: decisions.collect(),
+        earlier_refusals: Vec::new(),
         content: None,
         content_base64: None,
     }
+}
+
+/// The refusals of other calls of a run to the target of `approval`.
+pub(super) fn earlier_refusals(
+    approval: &Approval,
+    all: &[Approval],
+) -> Vec<types::EarlierRefusal> {
+    let earlier = all
+        .iter()
+        .filter(|other| other.step < approval.step && other.call.target == approval.call.target);
+    let refusals = earlier.filter_map(|other| {
+        let refusal = other
+            .decisions
+            .iter()
+            .find(|decision| !decision.is_approved)?;
+        Some(types::EarlierRefusal {
+            approval: other.id(),
+            same_content: other.call.digest == approval.call.digest,
+            by: refusal.by.to_string(),
+            at: rfc3339_ms(refusal.at_ms),
+            reason: refusal.words.note().to_owned(),
+        })
+    });
+    refusals.collect()
 }
 
 impl From<SignalError> for Failure {

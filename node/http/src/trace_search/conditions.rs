@@ -12,7 +12,7 @@ use crate::{
 };
 
 const RARE_STATES: [&str; 3] = ["refused", "failed", "dead-lettered"];
-const COMMON_STATES: [&str; 2] = ["handled", "answered"];
+const COMMON_STATES: [&str; 3] = ["handled", "answered", "unread"];
 
 #[derive(Debug)]
 enum Condition {

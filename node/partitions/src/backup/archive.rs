@@ -6,7 +6,7 @@ use std::{
     os::unix::fs::FileExt as _,
 };
 
-use caxton_access::state::Access;
+use caxton_access::state::{Access, RestoreReport, Wanted};
 use caxton_actors::{
     conversation::RESERVED,
     ports::{AgentRecord, Digest, LedgerError},
@@ -42,7 +42,7 @@ pub enum ArchiveError {
     /// What it is taken from cannot be read.
     #[error("{0}")]
     Source(String),
-    /// The receiver of a piece has ended the restore.
+    /// The receiver of a step has ended the restore.
     #[error("the restore was ended")]
     Ended,
 }
@@ -65,14 +65,8 @@ impl From<CopyError> for ArchiveError {
     }
 }
 
-/// A request of a restore.
-#[derive(Debug)]
-pub enum Piece {
-    /// A program, to be uploaded.
-    Program(Vec<u8>),
-    /// A body for [`Partitions::restore`](crate::Partitions::restore).
-    Step(Vec<u8>),
-}
+/// Sends a step of a restore to [`Partitions::restore`](crate::Partitions::restore), and returns the answer.
+pub type SendStep<'a> = &'a mut dyn FnMut(Vec<u8>) -> Result<Vec<u8>, ArchiveError>;
 
 /// What a restore has sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -107,9 +101,6 @@ pub struct Archive {
     pub(super) _database: Copies,
 }
 
-/// Bytes of access rows that one step adds, in one transaction.
-const ACCESS_PART_BYTES: usize = 2 << 20;
-
 /// Keys of remote agents that one step adds, in one transaction.
 const DEVICES_AT_ONCE: usize = 8_192;
 
@@ -123,35 +114,41 @@ impl Archive {
             .collect()
     }
 
+    /// Those of them that are remote agents with a key.
+    pub fn devices(&self) -> impl Iterator<Item = Address> {
+        self.devices
+            .iter()
+            .filter_map(|(agent, _)| agent.parse().ok())
+    }
+
+    /// Its operators, tenants, policies, secrets and other rows, without API keys.
+    pub fn access(&self) -> Result<Access, ArchiveError> {
+        let mut access = Access::decode(&self.access)
+            .map_err(|error| ArchiveError::Source(error.to_string()))?;
+        access.strip_keys();
+        Ok(access)
+    }
+
     /// Restores all its agents into nothing.
     pub fn trial(&self) -> Result<Contents, ArchiveError> {
-        self.restore(&self.agents(), false, &mut |_piece| Ok(Vec::new()))
+        self.access()?;
+        let (agents, nowhere) = (self.agents(), &mut |_step| Ok(Vec::new()));
+        let programs = self.send_programs(&agents, nowhere)?;
+        Ok(Contents {
+            programs,
+            ..self.send_agents(&agents, false, nowhere)?
+        })
     }
 
-    /// Leaves its secrets, models, tools, databases and webhooks out of a restore.
-    pub fn omit_external(&mut self) {
-        if let Ok(mut access) = Access::decode(&self.access) {
-            (
-                access.secrets,
-                access.models,
-                access.tools,
-                access.databases,
-                access.hooks,
-            ) = Default::default();
-            self.access = access.encode();
-        }
+    /// The step that restores the wanted rows of the access state, or only checks that. It must precede the agents, which they restrict.
+    pub fn access_step(&self, wanted: &Wanted, is_dry_run: bool) -> Result<Vec<u8>, ArchiveError> {
+        let step = Step::Access(self.header.group, wanted.clone(), is_dry_run);
+        Ok(encode(&step, &self.access()?.encode()))
     }
 
-    /// The step that must precede the content of these agents or entities, if any of them has a class or its tenant a key. With the id
-    /// of the key-encryption key that their restricted content needs.
-    pub fn classes_step<'a>(
-        &self,
-        wanted: impl Iterator<Item = &'a Address>,
-    ) -> Option<(Vec<u8>, Option<String>)> {
-        let export = Access::decode(&self.access).ok()?.classes_of(wanted);
-        let key = export.sealed_tenant_keys().next();
-        let key = key.map(|(_, sealed)| sealed.kek.clone());
-        (export != Access::default()).then(|| (encode(&Step::Classes, &export.encode()), key))
+    /// The report in the answer to [`Self::access_step`].
+    pub fn report(answer: &[u8]) -> Result<RestoreReport, ArchiveError> {
+        Ok(decode(answer).map_err(ArchiveError::Source)?.0)
     }
 
     /// The step that asks which of the `wanted` agents exist, and refuses a placement of the others that no node meets.
@@ -182,33 +179,74 @@ impl Archive {
         Ok(decode(answer).map_err(ArchiveError::Source)?.0)
     }
 
-    /// Passes the requests that restore the `wanted` agents to `send`, which returns each answer. With `anywhere` they lose their
-    /// constraints.
-    pub fn restore(
+    /// The records of the `wanted` agents and of their shards, each with its ledger.
+    pub(super) fn records(
+        &self,
+        wanted: &BTreeSet<Address>,
+    ) -> BTreeMap<AgentId, (&AgentRecord, &ArchivedLedger)> {
+        let all = (self.ledgers.iter()).flat_map(|ledger| {
+            ledger
+                .agents
+                .iter()
+                .map(move |agent| (agent.id, (agent, ledger)))
+        });
+        all.filter(|(_, (agent, _))| wanted.contains(&*agent.address.without_entity()))
+            .collect()
+    }
+
+    /// Sends the programs of the `wanted` agents, and returns their number.
+    pub fn send_programs(
+        &self,
+        wanted: &BTreeSet<Address>,
+        send: SendStep<'_>,
+    ) -> Result<usize, ArchiveError> {
+        let records = self.records(wanted);
+        let versions = records.values().flat_map(|(agent, _)| &agent.versions);
+        let programs = BTreeSet::from_iter(
+            versions.filter_map(|version| self.programs.1.get(&version.program)),
+        );
+        for (offset, length) in &programs {
+            let mut program = vec![0; *length];
+            self.programs.0.read_exact_at(&mut program, *offset)?;
+            send(encode(&Step::Program, &program))?;
+        }
+        Ok(programs.len())
+    }
+
+    /// Sends the steps that restore the `wanted` agents, after their programs. With `anywhere` they lose their constraints.
+    pub fn send_agents(
         &self,
         wanted: &BTreeSet<Address>,
         anywhere: bool,
-        send: &mut dyn FnMut(Piece) -> Result<Vec<u8>, ArchiveError>,
+        send: SendStep<'_>,
     ) -> Result<Contents, ArchiveError> {
-        let mut agents = BTreeMap::new();
-        for ledger in &self.ledgers {
-            agents.extend(
-                ledger
-                    .agents
-                    .iter()
-                    .filter(|agent| wanted.contains(&*agent.address.without_entity()))
-                    .map(|agent| (agent.id, (agent, ledger))),
-            );
-        }
-        let access = Access::decode(&self.access).map_err(|error| error.to_string());
-        let parts = access.and_then(|access| {
-            access
-                .split(ACCESS_PART_BYTES)
-                .map_err(|error| error.to_string())
+        let agents = self.records(wanted);
+        let contents = Self::import(&agents, anywhere, send, |sink| self.export(&agents, sink))?;
+        // SECURITY: an agent that exists already may lack a key because its device was stolen.
+        let mut devices = self.devices.clone();
+        devices.retain(|(agent, _)| {
+            agent
+                .parse::<Address>()
+                .is_ok_and(|agent| wanted.contains(&agent))
         });
-        for part in parts.map_err(ArchiveError::Source)? {
-            send(Piece::Step(encode(&Step::Access(self.header.group), &part)))?;
+        for some in devices.chunks(DEVICES_AT_ONCE) {
+            send(encode(
+                &Step::Devices(self.header.group, some.to_vec()),
+                &[],
+            ))?;
         }
+        Ok(contents)
+    }
+
+    /// Sends the parts that `export` passes to its sink as those of these agents, and then starts them.
+    pub(super) fn import(
+        agents: &BTreeMap<AgentId, (&AgentRecord, &ArchivedLedger)>,
+        anywhere: bool,
+        send: SendStep<'_>,
+        export: impl FnOnce(
+            &mut dyn FnMut(AgentId, AgentPart) -> Result<(), ArchiveError>,
+        ) -> Result<(), ArchiveError>,
+    ) -> Result<Contents, ArchiveError> {
         let mut contents = Contents {
             agents: agents
                 .values()
@@ -216,35 +254,22 @@ impl Archive {
                 .count(),
             ..Contents::default()
         };
-        let programs: BTreeSet<_> = agents
-            .values()
-            .flat_map(|(agent, _)| &agent.versions)
-            .map(|version| version.program)
-            .collect();
-        for (offset, length) in programs
-            .iter()
-            .filter_map(|program| self.programs.1.get(program))
-        {
-            let mut program = vec![0; *length];
-            self.programs.0.read_exact_at(&mut program, *offset)?;
-            send(Piece::Program(program))?;
-            contents.programs += 1;
-        }
-
         let (mut imports, mut bytes, mut entries) = (Vec::new(), 0, Vec::new());
         let mut flush = |imports: &mut Vec<Import>| {
-            entries.push(send(Piece::Step(encode(
-                &Step::Import(std::mem::take(imports)),
-                &[],
-            )))?);
+            entries.push(send(encode(&Step::Import(std::mem::take(imports)), &[]))?);
             Ok::<_, ArchiveError>(())
         };
-        self.export(&agents, &mut |id, part| {
+        export(&mut |id, part| {
             let Some((agent, ledger)) = agents.get(&id) else {
                 return Ok(());
             };
             match &part {
-                AgentPart::Keys(keys) => { contents.keys += keys.iter().filter(|(key, _)| !key.starts_with(RESERVED)).count(); }
+                AgentPart::Keys(keys) => {
+                    contents.keys += keys
+                        .iter()
+                        .filter(|(key, _)| !key.starts_with(RESERVED))
+                        .count();
+                }
                 AgentPart::Entities(parts) => {
                     let keys = parts
                         .iter()
@@ -283,20 +308,7 @@ impl Archive {
             flush(&mut imports)
         })?;
         flush(&mut imports)?;
-        send(Piece::Step(encode(&Step::Finish, &entries.concat())))?;
-        // SECURITY: an agent that exists already may lack a key because its device was stolen.
-        let mut devices = self.devices.clone();
-        devices.retain(|(agent, _)| {
-            agent
-                .parse::<Address>()
-                .is_ok_and(|agent| wanted.contains(&agent))
-        });
-        for some in devices.chunks(DEVICES_AT_ONCE) {
-            send(Piece::Step(encode(
-                &Step::Devices(self.header.group, some.to_vec()),
-                &[],
-            )))?;
-        }
+        send(encode(&Step::Finish, &entries.concat()))?;
         Ok(contents)
     }
 

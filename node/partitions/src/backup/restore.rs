@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use caxton_access::state::Access;
+use caxton_access::state::{Access, RestoreReport, Wanted};
 use caxton_actors::{
     ports::{Digest, LedgerError, PartitionId},
     registry::RegistryError,
@@ -49,8 +49,8 @@ pub(super) struct Import {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Step {
-    /// Followed by a part of the access state of the control group with this id.
-    Access([u8; 8]),
+    /// Followed by the access state of the control group with this id. The answer is the report. With `true`, nothing is changed.
+    Access([u8; 8], Wanted, bool),
     /// The answer is a sequence with the address and the entry of each complete agent.
     Import(Vec<Import>),
     /// Followed by all those answers.
@@ -62,8 +62,8 @@ pub(super) enum Step {
     Devices([u8; 8], DeviceRows),
     /// A whole entity for an agent that exists. It needs no other step.
     Entity(Box<EntityImport>),
-    /// Followed by an access state with the classes of the agents to restore, and the keys of their tenants.
-    Classes,
+    /// Followed by a program. It changes nothing that an operator sees, and is possible during a freeze, unlike an upload.
+    Program,
 }
 
 /// The result of a step.
@@ -71,16 +71,29 @@ pub(super) enum Step {
 pub enum Restored {
     /// The answer for the client.
     Answer(Vec<u8>),
-    /// The caller must add these rows of another cluster to this one's.
-    Access(Box<Access>),
-    /// The same for classes and keys of tenants, also of this cluster: it may have deleted the tenant since.
-    Classes(Box<Access>),
-    /// The same for the keys of its remote agents.
+    /// The caller must restore the wanted rows of this access state, and answer with [`Restored::report`].
+    Access {
+        backup: Box<Access>,
+        wanted: Wanted,
+        /// Whether the backup is one of this cluster.
+        is_own: bool,
+        is_dry_run: bool,
+    },
+    /// The caller must compile and store this program.
+    Program(Arc<[u8]>),
+    /// The caller must add these keys of remote agents of another cluster.
     Devices(DeviceRows),
     /// This many agents run.
     Finished(Vec<Address>),
     /// This entity exists again.
     Entity(Address),
+}
+
+impl Restored {
+    /// The answer to a step with the access state.
+    pub fn report(report: &RestoreReport) -> Vec<u8> {
+        encode(report, &[])
+    }
 }
 
 fn unplaced(agent: &Address, error: PartitionError) -> PartitionError {
@@ -101,15 +114,17 @@ impl Partitions {
     /// Performs a step of a restore.
     pub async fn restore(self: &Arc<Self>, step: &[u8]) -> Result<Restored, PartitionError> {
         let (step, rest) = decode(step).map_err(PartitionError::Invalid)?;
+        let own = group_id(self.parts.cluster.control.group());
         match step {
-            // The cluster's own rows are newer, and so are its revocations.
-            Step::Access(group) | Step::Devices(group, _)
-                if group == group_id(self.parts.cluster.control.group()) =>
-            {
-                Ok(Restored::Answer(Vec::new()))
-            }
-            Step::Access(_) => export(rest).map(Restored::Access),
-            Step::Classes => export(rest).map(Restored::Classes),
+            Step::Access(group, wanted, is_dry_run) => Ok(Restored::Access {
+                backup: export(rest)?,
+                wanted,
+                is_own: group == own,
+                is_dry_run,
+            }),
+            Step::Program => Ok(Restored::Program(rest.into())),
+            // SECURITY: this cluster has deleted the key of a device with its agent, perhaps because it was stolen.
+            Step::Devices(group, _) if group == own => Ok(Restored::Answer(Vec::new())),
             Step::Devices(_, rows) => Ok(Restored::Devices(rows)),
             Step::Import(imports) => {
                 let mut by_agent: BTreeMap<AgentId, Vec<Import>> = BTreeMap::new();

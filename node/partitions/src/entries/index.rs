@@ -76,19 +76,21 @@ impl EntryIndex {
         self.partitions.get(&partition).cloned().unwrap_or_default()
     }
 
-    /// What the other agents of this agent's tenant use. Entries lack the memory limits of pinned agents: `pinned` returns that of
+    /// What the agents of a tenant use, without the one that is `replaced`. Entries lack the memory limits of pinned agents: `pinned` returns that of
     /// an agent on a node, or `None` if it no longer exists.
-    pub(super) fn usage_besides(
+    pub(super) fn usage(
         &self,
-        agent: &Address,
+        tenant: &TenantId,
+        replaced: Option<&Address>,
         pinned: impl Fn(&Address, &Name) -> Option<u64>,
     ) -> TenantUsage {
-        let all = self.tenants.get(&agent.tenant).copied().unwrap_or_default();
-        let others = (self.find(agent)).map_or(all, |own| all.without(own.memory_bytes));
-        let first = Address::new(agent.tenant.clone(), Name::first());
+        let all = self.tenants.get(tenant).copied().unwrap_or_default();
+        let others = (replaced.and_then(|agent| self.find(agent)))
+            .map_or(all, |own| all.without(own.memory_bytes));
+        let first = Address::new(tenant.clone(), Name::first());
         (self.pinned.range(first..))
-            .take_while(|(other, _)| other.tenant == agent.tenant)
-            .filter(|(other, _)| *other != agent)
+            .take_while(|(other, _)| other.tenant == *tenant)
+            .filter(|(other, _)| Some(*other) != replaced)
             .filter_map(|(other, node)| pinned(other, node))
             .fold(others, TenantUsage::with)
     }
@@ -130,7 +132,8 @@ mod tests {
 
     fn besides(index: &EntryIndex, agent: &str) -> (u64, u128) {
         let pinned = |_: &Address, node: &Name| (node.as_str() == "member").then_some(100);
-        let usage = index.usage_besides(&agent.parse().unwrap(), pinned);
+        let agent: Address = agent.parse().unwrap();
+        let usage = index.usage(&agent.tenant, Some(&agent), pinned);
         (usage.agents, usage.memory_bytes)
     }
 

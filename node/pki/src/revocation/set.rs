@@ -220,6 +220,13 @@ impl Revocations {
             })
     }
 
+    /// Whether any list has this serial number. Those of the cluster's authorities are random, so none is used twice.
+    #[must_use]
+    pub fn contains(&self, serial: &Serial) -> bool {
+        (self.lists.values().chain(self.fallbacks.values()))
+            .any(|list| list.entry(serial).is_some())
+    }
+
     fn look_up(&self, serial: &Serial, issuer: IssuerId, now: SystemTime) -> RevocationStatus {
         let Some(list) = self.lists.get(&issuer) else {
             return RevocationStatus::Unknown;

@@ -1,6 +1,6 @@
 //! Holds a call that a policy permits only with an approval.
 //!
-//! A call passes all other checks first, so operators see no call that would be denied. After its approval it passes them again, and
+//! A call passes its rights and the policies first, so operators see no call that those deny. After its approval it passes them again, and
 //! is compared with what they have seen.
 
 use caxton_actors::{
@@ -16,6 +16,7 @@ use caxton_egress::{CallFailure, FailureKind};
 
 use super::{
     call::{Call, Caller},
+    permit::Approval,
     service::External,
 };
 
@@ -127,12 +128,10 @@ impl Caller {
         let target = &approval.call.target;
         let reason = match (approval.state, approval.decisions.last()) {
             (ApprovalState::Approved, _) => return Ok(Some(approval.call.digest)),
-            (ApprovalState::Refused, Some(last)) if last.reason.is_empty() => {
-                format!("{} has refused {target}", last.by)
-            }
-            (ApprovalState::Refused, Some(last)) => {
-                format!("{} has refused {target}: {}", last.by, last.reason)
-            }
+            (ApprovalState::Refused, Some(last)) => match last.words.message() {
+                "" => format!("an operator has refused {target}"),
+                message => format!("an operator has refused {target}: {message}"),
+            },
             (state, _) => format!("the approval of {target} is {state}"),
         };
         self.log(&reason);
@@ -199,13 +198,24 @@ impl Call<'_> {
     pub(super) fn require_approval(
         &self,
         request: (PolicyAction, ExternalKind, &str),
-        facts: CallFacts<'_>,
-        show: impl FnOnce() -> ShownCall,
+        approval: Approval<'_>,
     ) -> Result<(), CallFailure> {
+        let (facts, show) = match approval {
+            Approval::None => return Ok(()),
+            Approval::Holdable(facts, show) => (facts, Some(show)),
+            Approval::Redirect(facts) => (facts, None),
+        };
         let Some(terms) = self.caller.approval_terms(facts) else {
             return Ok(());
         };
         let rules = terms.rules.join(", ");
+        let Some(show) = show else {
+            return Err(self.deny(
+                request,
+                "the URL needs an approval: request it directly",
+                &rules,
+            ));
+        };
         let held = self
             .caller
             .to_hold(show(), terms, self.approved)

@@ -8,7 +8,10 @@ use caxton_capabilities::{
 };
 use caxton_egress::{CallFailure, FailureKind};
 
-use super::call::{Call, Caller};
+use super::{
+    call::{Call, Caller},
+    permit::Target,
+};
 
 impl Call<'_> {
     /// The right to a secret, model or tool with this name.
@@ -20,6 +23,19 @@ impl Call<'_> {
             action,
             Resource::Thing(self.caller.address.tenant.clone(), thing),
         ))
+    }
+
+    /// A model, a database or a server of tools with the name `server`, of which the right names `thing`.
+    pub(super) fn target<'a>(
+        &self,
+        (action, thing): (Action, &str),
+        (kind, server): (ExternalKind, &'a str),
+    ) -> Result<Target<'a>, CallFailure> {
+        Ok(Target {
+            right: self.right(action, thing)?,
+            request: (PolicyAction::Execute, kind, server),
+            classification: None,
+        })
     }
 
     /// Decides by the token, if the use needs a right, and by the policies.

@@ -134,12 +134,6 @@ pub(super) async fn with_retries(
         _ => None,
     };
     let time = caller.limits.wait.min(requested.unwrap_or(Duration::MAX));
-    if !matches!(request, ExternalCall::Secret(_) | ExternalCall::ListTools) {
-        caller
-            .charge
-            .reserve_call()
-            .inspect_err(|failure| caller.log(&failure.reason))?;
-    }
     let mut approved = caller.earlier_approval().await?;
     let (mut deadline, mut retries) =
         (Instant::now() + time, Retries::of(&request, &caller.limits));

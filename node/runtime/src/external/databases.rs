@@ -14,14 +14,14 @@ use caxton_access::{
     state::{Access, Binding, DatabaseRow, SecretRow, of_tenant},
 };
 use caxton_actors::envelope::Delivery;
-use caxton_audit::{Ending, EventType};
 use caxton_capabilities::{Action, Address, CallFacts, ExternalKind, Name, PolicyAction, TenantId};
 use caxton_databases::{Database, Once, REDIS, Request, SQL, Settings};
-use caxton_egress::{CallFailure, FailureKind, Masker, SecretValue};
+use caxton_egress::{CallFailure, Client, FailureKind, Masker, SecretValue};
 use caxton_sandbox::{ExternalCall, ExternalEvent, Tool};
 
 use super::{
     call::{Call, Caller},
+    permit::{Approval, Cost, Description, Login},
     service::External,
 };
 
@@ -55,6 +55,7 @@ impl External {
         &self,
         name: &Address,
         row: &DatabaseRow,
+        client: Client,
         password: Option<Arc<SecretValue>>,
     ) -> Arc<Database> {
         let mut pools = self.pools.all();
@@ -64,11 +65,7 @@ impl External {
         {
             return Arc::clone(pool);
         }
-        let new = Arc::new(Database::new(
-            row.settings.clone(),
-            self.client(&name.tenant),
-            password,
-        ));
+        let new = Arc::new(Database::new(row.settings.clone(), client, password));
         pools.insert(name.clone(), Arc::clone(&new));
         new
     }
@@ -84,14 +81,16 @@ impl External {
         secret: Option<(&Address, &SecretRow)>,
     ) -> Result<(Settings, Option<String>), CallFailure> {
         let _places = self.admit(tenant)?;
-        let (password, masker) = self
-            .for_inspection(secret, |binding| {
+        let Login {
+            client,
+            secret,
+            masker,
+        } = self
+            .for_inspection(tenant, secret, |binding| {
                 binding.databases.contains(&settings.url.server())
             })
             .await?;
-        let inspected = Database::new(settings, self.client(tenant), password)
-            .inspect()
-            .await;
+        let inspected = Database::new(settings, client, secret).inspect().await;
         let (settings, obstacle) = inspected.map_err(|failure| masked(failure, &masker))?;
         Ok((settings, obstacle.map(|text| masker.text(&text))))
     }
@@ -136,54 +135,46 @@ impl Call<'_> {
             self.service.access.in_force(),
             self.named(ExternalKind::Database, database)?,
         );
-        let action = (PolicyAction::Execute, ExternalKind::Database, database);
-        self.authorize(
-            &in_force,
-            Some(&self.right(Action::Database, name)?),
-            action,
-            None,
-        )?;
-        let missing = || {
-            FailureKind::NotFound.because(format!(
-                "the database `{address}` does not exist: `caxton database add` adds it"
-            ))
-        };
-        let row = in_force
-            .access
-            .databases
-            .get(&address)
-            .ok_or_else(missing)?;
-        let request =
-            Request::parse(&row.settings, operation, arguments).map_err(|failure| match failure
-                .kind
-            {
+        let target = self.target((Action::Database, name), (ExternalKind::Database, database))?;
+        let action = target.request;
+        let describe = || {
+            let row = in_force.access.databases.get(&address).ok_or_else(|| {
+                FailureKind::NotFound.because(format!(
+                    "the database `{address}` does not exist: `caxton database add` adds it"
+                ))
+            })?;
+            let request = Request::parse(&row.settings, operation, arguments);
+            let request = request.map_err(|failure| match failure.kind {
                 FailureKind::Denied => self.deny(action, &failure.reason, ""),
                 _ => failure,
             })?;
-        self.require_approval(action, CallFacts::Database { name, arguments }, || {
-            (format!("database {name}"), arguments.into())
-        })?;
+            let show = Box::new(|| (format!("database {name}"), arguments.into()));
+            let description = Description {
+                summary: format!("{operation}: {}", request.summary()),
+                approval: Approval::Holdable(CallFacts::Database { name, arguments }, show),
+                cost: Cost::Call,
+            };
+            Ok((description, (row, request)))
+        };
+        let (permit, (row, request)) = self.permit(&in_force, target, describe).await?;
         let (user, server) = (
             (ExternalKind::Database, &address),
             row.settings.url.server(),
         );
         let is_bound = |binding: &Binding| binding.databases.contains(&server);
-        let (password, masker) = self
-            .credential(&in_force, row.secret.as_ref(), user, &server, is_bound)
-            .await?;
-        let event = self.event(EventType::AuthorizationAllow, action);
-        let event = event.ended(
-            Ending::Success,
-            &format!("{operation}: {}", request.summary()),
-        );
-        self.audit_use(event, false, &format!("database `{database}`"))
+        let Login {
+            client,
+            secret,
+            masker,
+        } = permit
+            .login(row.secret.as_ref(), user, &server, is_bound)
             .await?;
         let kept_for = match self.caller.handled.delivery {
             Delivery::AtLeastOnce => Duration::from_secs(row.settings.keep_results_s),
             Delivery::AtMostOnce => self.caller.limits.wait + RETRY_MARGIN,
         };
         let (pool, key) = (
-            self.service.pool(&address, row, password),
+            self.service.pool(&address, row, client, secret),
             self.idempotency_key(),
         );
         let called = pool.call(

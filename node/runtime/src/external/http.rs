@@ -16,8 +16,8 @@ use caxton_capabilities::{
     Action, Address, CallFacts, ExternalKind, HttpTarget, PolicyAction, Resource, Right, WebOrigin,
 };
 use caxton_egress::{
-    CallFailure, FailureKind, FetchRequest, Masker, Permissions, Place, Placeholder, Response,
-    SecretValue, fetch,
+    CallFailure, Client, FailureKind, FetchRequest, Masker, Permissions, Permit, Place,
+    Placeholder, Response, SecretValue, fetch,
 };
 use caxton_sandbox::{ExternalEvent, HttpRequest, HttpResponse};
 use tokio::time::timeout;
@@ -25,15 +25,20 @@ use tokio::time::timeout;
 use super::{
     approvals::ShownCall,
     call::{Call, late},
+    permit::{Approval, CallPermit, Cost, Description, Target},
 };
 
 /// The permissions of one request, by the access state of its start.
 struct RequestPermissions<'a> {
     call: &'a Call<'a>,
-    in_force: Arc<InForce>,
+    in_force: &'a InForce,
+    /// The size of its URL and body.
+    bytes: u64,
     /// A copy of the request, if any rule demands approvals.
     request: Option<HttpRequest>,
     is_redirected: AtomicBool,
+    /// Whether the daily volume bounds the response.
+    is_day_used: AtomicBool,
 }
 
 /// The body, if rules can take it for the arguments of the request.
@@ -92,7 +97,51 @@ fn misplaced(binding: &Binding, place: Place<'_>, origin: &WebOrigin) -> Option<
     })
 }
 
-impl RequestPermissions<'_> {
+impl<'a> Permissions for RequestPermissions<'a> {
+    type Permit = CallPermit<'a>;
+
+    async fn permit(&self, target: &HttpTarget) -> Result<CallPermit<'a>, CallFailure> {
+        let (call, origin) = (self.call, target.origin.to_string());
+        let approval = match (
+            &self.request,
+            self.is_redirected.swap(true, Ordering::Relaxed),
+        ) {
+            (None, _) => Approval::None,
+            (Some(_), true) => Approval::Redirect(CallFacts::Http { target, body: &[] }),
+            (Some(whole), false) => {
+                let body = arguments(whole);
+                Approval::Holdable(
+                    CallFacts::Http { target, body },
+                    Box::new(|| shown(target, whole)),
+                )
+            }
+        };
+        // A path can have what a restricted agent must keep to itself.
+        let summary = if call.service.is_restricted(&call.caller.address) {
+            format!("{} {origin}", target.method)
+        } else {
+            target.to_string()
+        };
+        let description = Description {
+            summary,
+            approval,
+            cost: Cost::Bytes(self.bytes),
+        };
+        let target = Target {
+            right: Right::new(Action::Http, Resource::Url(Arc::new(target.clone()))),
+            request: (PolicyAction::Fetch, ExternalKind::Origin, &origin),
+            classification: None,
+        };
+        let (permit, ()) = call
+            .permit(self.in_force, target, || Ok((description, ())))
+            .await?;
+        let is_day_used = permit.bytes_max() < call.caller.limits.external_bytes;
+        self.is_day_used.store(is_day_used, Ordering::Relaxed);
+        Ok(permit)
+    }
+}
+
+impl CallPermit<'_> {
     fn address_of(&self, placeholder: &Placeholder) -> Address {
         Address::new(
             self.call.caller.address.tenant.clone(),
@@ -101,40 +150,14 @@ impl RequestPermissions<'_> {
     }
 }
 
-impl Permissions for RequestPermissions<'_> {
-    fn permit(&self, target: &HttpTarget) -> Result<(), CallFailure> {
-        let right = Right::new(Action::Http, Resource::Url(Arc::new(target.clone())));
-        let request = (
-            PolicyAction::Fetch,
-            ExternalKind::Origin,
-            &*target.origin.to_string(),
-        );
-        self.call
-            .authorize(&self.in_force, Some(&right), request, None)?;
-        let Some(whole) = &self.request else {
-            return Ok(());
-        };
-        let is_redirect = self.is_redirected.swap(true, Ordering::Relaxed);
-        let facts = CallFacts::Http {
-            target,
-            body: if is_redirect { &[] } else { arguments(whole) },
-        };
-        if !is_redirect {
-            return self
-                .call
-                .require_approval(request, facts, || shown(target, whole));
-        }
-        // SECURITY: the first request has had its effect, so the call cannot be held and made again.
-        self.call
-            .caller
-            .approval_terms(facts)
-            .map_or(Ok(()), |terms| {
-                Err(self.call.deny(
-                    request,
-                    "the URL needs an approval: request it directly",
-                    &terms.rules.join(", "),
-                ))
-            })
+impl Permit for CallPermit<'_> {
+    fn client(&self) -> Client {
+        CallPermit::client(self)
+    }
+
+    fn bytes_max(&self) -> usize {
+        let left = usize::try_from(self.bytes_left).unwrap_or(usize::MAX);
+        self.call.caller.limits.external_bytes.min(left)
     }
 
     fn is_issued(&self, placeholder: &Placeholder) -> bool {
@@ -160,7 +183,7 @@ impl Permissions for RequestPermissions<'_> {
             placeholder.name().as_str(),
         );
         let request = (PolicyAction::Execute, ExternalKind::Secret, name);
-        let row = call.granted(&self.in_force, &address, request.0)?;
+        let row = call.granted(self.in_force, &address, request.0)?;
         let refusal = if self.is_issued(placeholder) {
             misplaced(&row.binding, place, &target.origin)
         } else {
@@ -173,12 +196,11 @@ impl Permissions for RequestPermissions<'_> {
                 &target.to_string(),
             ));
         }
-        call.authorize(&self.in_force, None, request, Some(row.classification))?;
         let purpose = match place {
             Place::Header(header) => format!("in header {header} of {target}"),
             Place::Url | Place::Body => format!("in the body of {target}"),
         };
-        call.use_secret((&address, row), request.0, &purpose, &mut Masker::default())
+        self.use_secret((&address, row), &purpose, &mut Masker::default())
             .await
     }
 
@@ -213,7 +235,6 @@ impl Call<'_> {
         &self,
         request: HttpRequest,
     ) -> Result<(Response, impl Fn(CallFailure) -> CallFailure + use<>), CallFailure> {
-        let (agent, limits) = (&self.caller.address, &self.caller.limits);
         let bytes = (request.url.len() + request.body.len()) as u64;
         let copy = self.service.has_approval_rules().then(|| request.clone());
         let mut parsed = FetchRequest::parse(
@@ -224,14 +245,18 @@ impl Call<'_> {
             &self.idempotency_key(),
         )?;
         self.record.set_target(&parsed.target().to_string());
-        let left = self
-            .service
-            .bytes_left(agent, bytes, limits.external_bytes_per_day)?;
-        parsed.bytes_max = limits
-            .external_bytes
-            .min(usize::try_from(left).unwrap_or(usize::MAX));
         parsed.follows_redirects = request.follow_redirects;
-        let limit = if parsed.bytes_max < limits.external_bytes {
+        let in_force = self.service.access.in_force();
+        let permissions = RequestPermissions {
+            call: self,
+            in_force: &in_force,
+            bytes,
+            request: copy,
+            is_redirected: AtomicBool::new(false),
+            is_day_used: AtomicBool::new(false),
+        };
+        let response = fetch(&permissions, parsed, &self.record.traffic).await;
+        let limit = if permissions.is_day_used.into_inner() {
             "all that is left of the agent's `external_bytes_per_day`"
         } else {
             "the agent's limit `external_bytes`"
@@ -240,16 +265,7 @@ impl Call<'_> {
             FailureKind::TooLarge => failure.kind.because(format!("{failure}, which is {limit}")),
             _ => failure,
         };
-        let permissions = RequestPermissions {
-            call: self,
-            in_force: self.service.access.in_force(),
-            request: copy,
-            is_redirected: AtomicBool::new(false),
-        };
-        let client = self.service.client(&agent.tenant);
-        let response = fetch(&client, &permissions, parsed, &self.record.traffic)
-            .await
-            .map_err(explained)?;
+        let response = response.map_err(explained)?;
         self.record.set_status(response.status.as_u16());
         if !response.status.is_success() {
             let failure =

@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 
 use super::{
     call::{Call, Caller, Position, with_retries},
-    models::{IMAGE_TOKENS, Output, tokens_of},
+    models::{IMAGE_TOKENS, ModelCall, Output, tokens_of},
 };
 
 /// The request, if a call is one of a library to the node's models.
@@ -182,7 +182,7 @@ impl Call<'_> {
                 serde_json::from_slice::<Value>(&request.body).unwrap_or_default()
             )
         };
-        let model = self.permit_model(&name, || (format!("model {name}"), shown().into()))?;
+        let show = Box::new(|| (format!("model {name}"), shown().into()));
         let mut response = LibraryResponse {
             call: self,
             writer,
@@ -194,14 +194,16 @@ impl Call<'_> {
         };
         let rest = match work {
             Work::Complete(prompt) => {
-                let estimate = estimate(&request.body, &prompt);
-                let completion = self
-                    .generate(&model, *prompt, estimate, &mut response)
-                    .await?;
+                let call = ModelCall {
+                    name: &name,
+                    estimate: estimate(&request.body, &prompt),
+                    show,
+                };
+                let completion = self.generate(call, *prompt, &mut response).await?;
                 response.writer.finish(&completion)
             }
             Work::Embed { texts, dimensions } => {
-                let embeddings = self.embed(&model, &texts, dimensions).await?;
+                let embeddings = self.embed((&name, show), &texts, dimensions).await?;
                 response.writer.embeddings(&embeddings)
             }
         };

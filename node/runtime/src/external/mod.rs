@@ -7,7 +7,8 @@
 //!   approvals    holds a call for operators; `run_budget`: what one reaction may spend
 //!   call         one call: its deadline and its events
 //!     retries               when it is repeated
-//!     authorize, secrets    its rights, and the secrets that it uses; both write audit events
+//!     permit                its steps: right, policy, approval, budget and audit; only then its secrets and a client
+//!     authorize, secrets    the decisions on its rights and on the secrets that it uses
 //!     http, models, tools   what each kind adds; `caxton_egress` speaks their protocols
 //!     databases             the same for PostgreSQL and Redis, with their pools
 //!     libraries             HTTP requests of providers' libraries, which are calls of models
@@ -35,6 +36,7 @@ mod journaled;
 mod libraries;
 mod models;
 mod open_calls;
+mod permit;
 mod prompts;
 mod reads;
 mod record;

@@ -1,22 +1,22 @@
 //! Calls of language models: their rights, keys and budgets.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use caxton_access::{
     service::InForce,
     state::{Binding, ModelRow, Provider},
 };
-use caxton_capabilities::{Action, Address, CallFacts, ExternalKind, Name, PolicyAction};
+use caxton_capabilities::{Action, Address, CallFacts, ExternalKind};
 use caxton_egress::{
-    CallFailure, Destination, FailureKind, Masker, SecretValue,
+    CallFailure, Client, Destination, FailureKind,
     models::{self, Embeddings, Model},
 };
 use tokio::time::timeout;
 
 use super::{
     approvals::ShownCall,
-    budgets::Reservation,
     call::{Call, late},
+    permit::{Approval, CallPermit, Cost, Description},
 };
 
 /// The estimate before a call, and after one whose server reports no figures.
@@ -27,11 +27,20 @@ pub(super) fn tokens_of(bytes: usize) -> u64 {
 /// What an image counts for until the provider has reported its figures: about that of a megapixel.
 pub(super) const IMAGE_TOKENS: u64 = 1_600;
 
-/// A model that one call may use, by the access state of its start.
-pub(super) struct PermittedModel {
-    in_force: Arc<InForce>,
+/// A call of a model, as the permit sees it.
+pub(super) struct ModelCall<'a> {
+    pub(super) name: &'a str,
+    /// The tokens of its input.
+    pub(super) estimate: u64,
+    pub(super) show: Box<dyn FnOnce() -> ShownCall + Send + 'a>,
+}
+
+/// A model that one call may use.
+struct PermittedModel<'a> {
+    permit: CallPermit<'a>,
     name: Address,
-    row: ModelRow,
+    row: &'a ModelRow,
+    estimate: u64,
 }
 
 /// Where the text of a completion goes while the model writes it.
@@ -46,54 +55,11 @@ pub(super) trait Output: Send {
     fn pass_on(&mut self, text: String) -> impl Future<Output = Result<(), CallFailure>> + Send;
 }
 
-impl Call<'_> {
-    /// The value of the secret that a model or a server of tools was added with, if it is still bound to that server.
-    pub(super) async fn credential(
-        &self,
-        in_force: &InForce,
-        secret: Option<&Name>,
-        (kind, name): (ExternalKind, &Address),
-        server: &str,
-        is_bound: impl Fn(&Binding) -> bool,
-    ) -> Result<(Option<Arc<SecretValue>>, Masker), CallFailure> {
-        let mut masker = Masker::default();
-        let Some(secret) = secret else {
-            return Ok((None, masker));
-        };
-        let address = Address::new(self.caller.address.tenant.clone(), secret.clone());
-        let request = (PolicyAction::Execute, ExternalKind::Secret, secret.as_str());
-        let user = format!("{kind} `{}`", name.agent);
-        let row = in_force.access.secret_of(kind, name, secret);
-        let row = row.ok_or_else(|| {
-            FailureKind::NotFound.because(format!(
-                "secret `{secret}` of {user} was deleted: `caxton {kind} add` gives it another"
-            ))
-        })?;
-        if !is_bound(&row.binding) {
-            return Err(self.deny(
-                request,
-                &format!("secret `{secret}` of {user} is no longer bound to `{server}`"),
-                "",
-            ));
-        }
-        self.authorize(in_force, None, request, Some(row.classification))?;
-        let value = self
-            .use_secret(
-                (&address, row),
-                request.0,
-                &format!("for {user} at {server}"),
-                &mut masker,
-            )
-            .await?;
-        Ok((Some(value), masker))
-    }
-
-    async fn model(
-        &self,
-        in_force: &InForce,
-        name: &Address,
-        row: &ModelRow,
-    ) -> Result<Model, CallFailure> {
+impl PermittedModel<'_> {
+    async fn connect(&self) -> Result<(Model, Client), CallFailure> {
+        let Self {
+            permit, name, row, ..
+        } = self;
         let base = Destination::parse(&row.url)?;
         let (user, server) = ((ExternalKind::Model, name), base.origin().to_string());
         let is_bound = |binding: &Binding| {
@@ -102,119 +68,98 @@ impl Call<'_> {
                 row.headers.secret_header(row.provider.key_header()),
             )
         };
-        let (key, mut masker) = self
-            .credential(in_force, row.secret.as_ref(), user, &server, is_bound)
+        let mut login = permit
+            .login(row.secret.as_ref(), user, &server, is_bound)
             .await?;
-        masker.extend(&self.caller.masker());
+        login.masker.extend(&permit.call.caller.masker());
         let provider = match row.provider {
             Provider::Openai => models::Provider::OpenAi,
             Provider::OpenaiResponses => models::Provider::OpenAiResponses,
             Provider::Anthropic => models::Provider::Anthropic,
             Provider::Ollama => models::Provider::Ollama,
         };
-        Ok(Model {
+        let model = Model {
             provider,
             base,
             name: row.model.clone(),
-            key,
-            masker,
+            key: login.secret,
+            masker: login.masker,
             headers: row.headers.parsed()?,
             fields: row.parsed_fields(),
-        })
-    }
-
-    /// The model with this name, if the agent may send it what `show` returns.
-    pub(super) fn permit_model(
-        &self,
-        model: &str,
-        show: impl FnOnce() -> ShownCall,
-    ) -> Result<PermittedModel, CallFailure> {
-        let in_force = self.service.access.in_force();
-        let (name, right) = (
-            self.named(ExternalKind::Model, model)?,
-            self.right(Action::Model, model)?,
-        );
-        let request = (PolicyAction::Execute, ExternalKind::Model, model);
-        self.authorize(&in_force, Some(&right), request, None)?;
-        let missing = || {
-            FailureKind::NotFound.because(format!(
-                "model `{name}` does not exist: `caxton model add` adds it"
-            ))
         };
-        let row = in_force
-            .access
-            .models
-            .get(&name)
-            .ok_or_else(missing)?
-            .clone();
-        self.require_approval(request, CallFacts::Model { name: model }, show)?;
-        Ok(PermittedModel {
-            in_force,
-            name,
-            row,
-        })
-    }
-
-    /// Reserves the input and the longest output in the budgets of the run and of the day.
-    fn reserve(
-        &self,
-        model: &PermittedModel,
-        input: u64,
-        output: u64,
-    ) -> Result<Reservation<'_>, CallFailure> {
-        let charge = &self.caller.charge;
-        let output = charge.reserve_tokens(input, output)?;
-        let reserved = self.service.reserve(
-            (&model.name, &model.row),
-            &self.caller.address,
-            input,
-            output,
-        );
-        reserved.inspect_err(|_| charge.set_tokens(0))
-    }
-
-    /// Replaces a reservation by what the call has cost; `None` if it was free.
-    fn settle(&self, reservation: Reservation<'_>, tokens: Option<u64>) {
-        self.caller.charge.set_tokens(tokens.unwrap_or_default());
-        reservation.settle(tokens);
+        Ok((model, login.client))
     }
 
     /// Providers bill no request that they have refused. After other failures only the input is known to count.
-    fn settle_failure(
-        &self,
-        reservation: Reservation<'_>,
-        input: u64,
-        failure: CallFailure,
-    ) -> CallFailure {
+    fn settle_failure(&mut self, failure: CallFailure) -> CallFailure {
         let may_be_billed = matches!(failure.kind, FailureKind::Failed | FailureKind::TooLarge);
-        self.settle(reservation, may_be_billed.then_some(input));
+        self.permit.settle(may_be_billed.then_some(self.estimate));
         failure
     }
+}
 
-    /// Completes a prompt of about `estimate` tokens. The result has both counts of tokens.
-    pub(super) async fn generate(
-        &self,
-        permitted: &PermittedModel,
-        mut prompt: models::Prompt,
-        estimate: u64,
-        output: &mut impl Output,
-    ) -> Result<models::Completion, CallFailure> {
-        let PermittedModel {
-            in_force,
+impl Call<'_> {
+    /// Reserves the input, and a completion of up to `output` tokens. An embedding has none.
+    async fn permit_model<'a>(
+        &'a self,
+        in_force: &'a InForce,
+        ModelCall {
+            name: model,
+            estimate,
+            show,
+        }: ModelCall<'_>,
+        output: Option<u64>,
+    ) -> Result<PermittedModel<'a>, CallFailure> {
+        let name = self.named(ExternalKind::Model, model)?;
+        let target = self.target((Action::Model, model), (ExternalKind::Model, model))?;
+        let describe = || {
+            let row = in_force.access.models.get(&name).ok_or_else(|| {
+                FailureKind::NotFound.because(format!(
+                    "model `{name}` does not exist: `caxton model add` adds it"
+                ))
+            })?;
+            let work = output.map_or("embedding", |_| "completion");
+            let description = Description {
+                summary: format!(
+                    "{work} by {}, of about {estimate} tokens of input",
+                    row.model
+                ),
+                approval: Approval::Holdable(CallFacts::Model { name: model }, show),
+                cost: Cost::Tokens {
+                    model: (&name, row),
+                    input: estimate,
+                    output: output.unwrap_or(0).min(row.tokens_max),
+                },
+            };
+            Ok((description, row))
+        };
+        let (permit, row) = self.permit(in_force, target, describe).await?;
+        Ok(PermittedModel {
+            permit,
             name,
             row,
-        } = permitted;
+            estimate,
+        })
+    }
+
+    /// Completes a prompt. The result has both counts of tokens.
+    pub(super) async fn generate(
+        &self,
+        call: ModelCall<'_>,
+        mut prompt: models::Prompt,
+        output: &mut impl Output,
+    ) -> Result<models::Completion, CallFailure> {
         let (is_streamed, pause_max) = (output.is_streamed(), output.pause_max());
-        prompt.tokens_max = prompt.tokens_max.min(row.tokens_max);
         prompt.check()?;
-        let reservation = self.reserve(permitted, estimate, prompt.tokens_max)?;
-        let is_shortened = reservation.output_max < prompt.tokens_max;
-        prompt.tokens_max = reservation.output_max;
+        let (in_force, estimate) = (self.service.access.in_force(), call.estimate);
+        let mut permitted = self
+            .permit_model(&in_force, call, Some(prompt.tokens_max))
+            .await?;
+        let output_max = permitted.permit.output_max();
+        let is_shortened = output_max < prompt.tokens_max.min(permitted.row.tokens_max);
+        prompt.tokens_max = output_max;
         let started = async {
-            let (model, client) = (
-                self.model(in_force, name, row).await?,
-                self.service.client(&name.tenant),
-            );
+            let ((model, client), name) = (permitted.connect().await?, &permitted.name);
             let (left, thinking) = (prompt.tokens_max, models::thinking_tokens(&model.fields));
             if let Some(thinking) = thinking.filter(|thinking| is_shortened && left <= *thinking) {
                 return Err(FailureKind::Quota.because(format!(
@@ -231,7 +176,7 @@ impl Call<'_> {
             .map_err(|_late| late(pause_max))?
         {
             Ok(generation) => generation,
-            Err(failure) => return Err(self.settle_failure(reservation, estimate, failure)),
+            Err(failure) => return Err(permitted.settle_failure(failure)),
         };
         loop {
             match timeout(pause_max, generation.next())
@@ -244,7 +189,7 @@ impl Call<'_> {
                 Err(failure) => {
                     // A refusal inside a stream is as free as one in its status.
                     if matches!(failure.kind, FailureKind::Busy | FailureKind::Quota) {
-                        self.settle(reservation, None);
+                        permitted.permit.settle(None);
                     }
                     return Err(failure);
                 }
@@ -260,41 +205,40 @@ impl Call<'_> {
             *completion.input_tokens.get_or_insert(estimate),
             *completion.output_tokens.get_or_insert(written),
         );
-        self.settle(reservation, Some(input.saturating_add(written)));
-        self.record.set_tokens(name.to_string(), input, written);
+        permitted.permit.settle(Some(input.saturating_add(written)));
+        self.record
+            .set_tokens(permitted.name.to_string(), input, written);
         Ok(completion)
     }
 
     pub(super) async fn embed(
         &self,
-        permitted: &PermittedModel,
+        (name, show): (&str, Box<dyn FnOnce() -> ShownCall + Send + '_>),
         texts: &[String],
         dimensions: Option<u64>,
     ) -> Result<Embeddings, CallFailure> {
-        let PermittedModel {
-            in_force,
-            name,
-            row,
-        } = permitted;
         let estimate = tokens_of(texts.iter().map(String::len).sum());
-        let reservation = self.reserve(permitted, estimate, 0)?;
+        let (in_force, call) = (
+            self.service.access.in_force(),
+            ModelCall {
+                name,
+                estimate,
+                show,
+            },
+        );
+        let mut permitted = self.permit_model(&in_force, call, None).await?;
         let embedded = async {
-            let (model, client) = (
-                self.model(in_force, name, row).await?,
-                self.service.client(&name.tenant),
-            );
+            let (model, client) = permitted.connect().await?;
             let size = (&self.record.traffic, self.caller.limits.external_bytes);
             model
                 .embed(&client, (texts, dimensions), &self.idempotency_key(), size)
                 .await
         };
-        let mut embeddings = match embedded.await {
-            Ok(embeddings) => embeddings,
-            Err(failure) => return Err(self.settle_failure(reservation, estimate, failure)),
-        };
+        let embedded = embedded.await;
+        let mut embeddings = embedded.map_err(|failure| permitted.settle_failure(failure))?;
         let input = *embeddings.input_tokens.get_or_insert(estimate);
-        self.settle(reservation, Some(input));
-        self.record.set_tokens(name.to_string(), input, 0);
+        permitted.permit.settle(Some(input));
+        self.record.set_tokens(permitted.name.to_string(), input, 0);
         Ok(embeddings)
     }
 }

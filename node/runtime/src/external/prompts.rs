@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::{
     approvals::ShownCall,
     call::Call,
-    models::{IMAGE_TOKENS, Output, tokens_of},
+    models::{IMAGE_TOKENS, ModelCall, Output, tokens_of},
 };
 
 /// The output for the contract's own interface.
@@ -39,8 +39,8 @@ impl Call<'_> {
         dimensions: Option<u32>,
     ) -> Result<ExternalEvent, CallFailure> {
         let shown = || format!("{:#}", json!({ "texts": texts, "dimensions": dimensions }));
-        let permitted = self.permit_model(model, || (format!("model {model}"), shown().into()))?;
-        let embeddings = (self.embed(&permitted, texts, dimensions.map(u64::from))).await?;
+        let show = Box::new(|| (format!("model {model}"), shown().into()));
+        let embeddings = (self.embed((model, show), texts, dimensions.map(u64::from))).await?;
         let numbers = embeddings.vectors.iter().flatten();
         Ok(ExternalEvent::Value(
             numbers.flat_map(|one| one.to_le_bytes()).collect(),
@@ -53,10 +53,14 @@ impl Call<'_> {
         options: Option<Box<PromptOptions>>,
         is_streamed: bool,
     ) -> Result<ExternalEvent, CallFailure> {
-        let model = self.permit_model(&prompt.model, || shown(&prompt, options.as_deref()))?;
-        let (mut estimate, mut prompt) = (tokens_of(prompt.bytes()), converted(prompt)?);
-        if let Some(options) = options {
-            estimate += tokens_of(options.schema.as_ref().map_or(0, String::len))
+        let mut call = ModelCall {
+            name: &prompt.model,
+            estimate: tokens_of(prompt.bytes()),
+            show: Box::new(|| shown(&prompt, options.as_deref())),
+        };
+        let mut prompt = converted(prompt.clone())?;
+        if let Some(options) = options.clone() {
+            call.estimate += tokens_of(options.schema.as_ref().map_or(0, String::len))
                 + options.images.len() as u64 * IMAGE_TOKENS;
             add_options(&mut prompt, *options).map_err(|why| FailureKind::Invalid.because(why))?;
         }
@@ -64,7 +68,7 @@ impl Call<'_> {
             call: self,
             is_streamed,
         };
-        let completion = self.generate(&model, prompt, estimate, &mut output).await?;
+        let completion = self.generate(call, prompt, &mut output).await?;
         let (input_tokens, output_tokens) = completion.tokens();
         let call = |ToolCall {
                         id,

@@ -1,19 +1,21 @@
-//! The use of secrets by programs: grants, placeholders, reading a value, and the audit event of each use.
-
-use std::sync::Arc;
+//! The use of secrets by programs: grants, placeholders, logins, and reading a value.
 
 use caxton_access::{
     service::InForce,
     state::{Binding, SecretRow},
 };
-use caxton_audit::{Ending, Event, EventType};
 use caxton_capabilities::{
     Action, Address, AgentId, Classification, ExternalKind, Name, PolicyAction,
 };
-use caxton_egress::{CallFailure, FailureKind, Masker, Placeholder, SecretValue};
+use caxton_egress::{CallFailure, FailureKind, Masker, Placeholder};
 use caxton_sandbox::{AgentError, ExternalEvent};
 
-use super::{call::Call, service::External, values::ValueError};
+use super::{
+    call::Call,
+    permit::{Approval, CallPermit, Cost, Description, Login, Target, secret_summary},
+    service::External,
+    values::ValueError,
+};
 
 impl Call<'_> {
     pub(super) fn unavailable(&self, name: &Address, error: &ValueError) -> CallFailure {
@@ -29,58 +31,6 @@ impl Call<'_> {
             );
         }
         FailureKind::NotFound.because(reason)
-    }
-
-    /// The value of a secret whose use is permitted. The use is audited first.
-    pub(super) async fn use_secret(
-        &self,
-        (name, row): (&Address, &SecretRow),
-        action: PolicyAction,
-        purpose: &str,
-        masker: &mut Masker,
-    ) -> Result<Arc<SecretValue>, CallFailure> {
-        let value = self.service.value(name, row, masker).await;
-        let value = value.map_err(|error| self.unavailable(name, &error))?;
-        let words = format!(
-            "{}, version {}, {}",
-            row.classification,
-            row.version,
-            self.caller.effects.masked(purpose)
-        );
-        let event = self.event(
-            EventType::AuthorizationAllow,
-            (action, ExternalKind::Secret, name.agent.as_str()),
-        );
-        let is_grave =
-            action == PolicyAction::SecretRead || row.classification == Classification::Restricted;
-        self.audit_use(
-            event.ended(Ending::Success, &words),
-            is_grave,
-            &format!("secret `{name}`"),
-        )
-        .await?;
-        self.record.add_secret(&name.agent);
-        Ok(value)
-    }
-
-    /// Records the use of a secret or a database. A grave one is on disk when this returns.
-    pub(super) async fn audit_use(
-        &self,
-        event: Event,
-        is_grave: bool,
-        used: &str,
-    ) -> Result<(), CallFailure> {
-        let recorded = if is_grave || self.service.audits_before {
-            self.service.audit.record(event).await
-        } else {
-            self.service.audit.record_message(event).await
-        };
-        // SECURITY: a use that cannot be audited is refused.
-        recorded.map_err(|error| {
-            let reason = format!("the use of {used} cannot be audited: {error}");
-            self.note_outage(&reason);
-            FailureKind::Busy.because(reason)
-        })
     }
 
     /// The row of a secret that was granted to the agent.
@@ -112,61 +62,72 @@ impl Call<'_> {
         );
         let request = (PolicyAction::SecretRead, ExternalKind::Secret, name);
         let row = self.granted(&in_force, &address, request.0)?;
-        self.authorize(
-            &in_force,
-            Some(&self.right(Action::Secret, name)?),
+        let target = Target {
+            right: self.right(Action::Secret, name)?,
             request,
-            Some(row.classification),
-        )?;
-        if row.classification == Classification::Restricted {
-            return Err(self.deny(
-                request,
-                &format!("secret `{name}` is restricted: programs can use only its placeholder"),
-                "",
-            ));
-        }
-        let value = self
-            .use_secret(
-                (&address, row),
-                request.0,
-                "read by the program",
-                &mut Masker::default(),
-            )
-            .await?;
+            classification: Some(row.classification),
+        };
+        let describe = || {
+            if row.classification == Classification::Restricted {
+                let reason =
+                    format!("secret `{name}` is restricted: programs can use only its placeholder");
+                return Err(self.deny(request, &reason, ""));
+            }
+            let description = Description {
+                summary: secret_summary(row, "read by the program"),
+                approval: Approval::None,
+                cost: Cost::Free,
+            };
+            Ok((description, ()))
+        };
+        let (permit, ()) = self.permit(&in_force, target, describe).await?;
+        let value = permit.value(&address, row, &mut Masker::default()).await?;
         self.caller.effects.reveal(&value);
         Ok(ExternalEvent::Value(value.expose().to_vec()))
     }
 }
 
-impl External {
-    /// The secret with which an operator's request logs in to a server, and its masker.
-    pub(super) async fn for_inspection(
+impl CallPermit<'_> {
+    /// Logs in with the secret that a model, a database or a server of tools was added with, if it is still bound to that server.
+    pub(super) async fn login(
         &self,
-        secret: Option<(&Address, &SecretRow)>,
+        secret: Option<&Name>,
+        (kind, name): (ExternalKind, &Address),
+        server: &str,
         is_bound: impl Fn(&Binding) -> bool,
-    ) -> Result<(Option<Arc<SecretValue>>, Masker), CallFailure> {
-        let mut masker = Masker::default();
-        let Some((name, row)) = secret else {
-            return Ok((None, masker));
-        };
-        if !is_bound(&row.binding) {
-            return Err(
-                FailureKind::Denied.because(format!("secret `{name}` is not bound to this server"))
+    ) -> Result<Login, CallFailure> {
+        let (mut value, mut masker) = (None, Masker::default());
+        if let Some(secret) = secret {
+            let user = format!("{kind} `{}`", name.agent);
+            let row = self.in_force.access.secret_of(kind, name, secret);
+            let row = row.ok_or_else(|| {
+                FailureKind::NotFound.because(format!(
+                    "secret `{secret}` of {user} was deleted: `caxton {kind} add` gives it another"
+                ))
+            })?;
+            if !is_bound(&row.binding) {
+                return Err(self.call.deny(
+                    (PolicyAction::Execute, ExternalKind::Secret, secret.as_str()),
+                    &format!("secret `{secret}` of {user} is no longer bound to `{server}`"),
+                    "",
+                ));
+            }
+            let address = Address::new(name.tenant.clone(), secret.clone());
+            let purpose = format!("for {user} at {server}");
+            value = Some(
+                self.use_secret((&address, row), &purpose, &mut masker)
+                    .await?,
             );
         }
-        let unavailable = |error| {
-            FailureKind::NotFound.because(format!(
-                "node `{}` cannot use secret `{name}`: {error}",
-                self.node
-            ))
-        };
-        let value = self
-            .value(name, row, &mut masker)
-            .await
-            .map_err(unavailable)?;
-        Ok((Some(value), masker))
+        Ok(Login {
+            client: self.client(),
+            secret: value,
+            masker,
+        })
     }
+}
 
+impl External {
     /// The placeholder of a secret for an agent that it was granted to.
     pub(crate) fn placeholder(
         &self,

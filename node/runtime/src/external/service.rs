@@ -16,7 +16,7 @@ use caxton_aws::SecretsManager;
 use caxton_capabilities::{Address, Name, TenantId};
 use caxton_config::{Config, MessageAudit, ToolCommand};
 use caxton_egress::{
-    CallFailure, Client, FailureKind, Network, NetworkSettings, PrivateNetwork, tools::Launcher,
+    CallFailure, FailureKind, Network, NetworkSettings, PrivateNetwork, tools::Launcher,
 };
 use caxton_environment::{Environment, outbound::network_settings};
 use caxton_keys::secrets::{SecretKeys, forbid_core_dumps};
@@ -29,8 +29,8 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
-    aws_secrets::AwsSecrets, databases::Pools, record::Measures, sessions::Sessions,
-    tenant_keys::OpenKeys, values::Values,
+    aws_secrets::AwsSecrets, databases::Pools, permit::Clients, record::Measures,
+    sessions::Sessions, tenant_keys::OpenKeys, values::Values,
 };
 
 /// Open files that the process asks for at most: programs that it starts may walk through all numbers.
@@ -194,12 +194,6 @@ fn raise_open_files() -> u64 {
     if is_raised { wanted } else { current }
 }
 
-#[derive(Clone)]
-struct Tenant {
-    client: Client,
-    calls: Arc<Semaphore>,
-}
-
 /// The external calls of a node.
 pub struct External {
     pub(super) node: Name,
@@ -220,12 +214,12 @@ pub struct External {
     pub(super) commands: BTreeMap<Name, ToolCommand>,
     pub(super) launcher: Launcher,
     pub(super) rotate_after: Duration,
-    /// Whether each audit event is on disk before its secret is used.
+    /// Whether each audit event is on disk before its call is made.
     pub(super) audits_before: bool,
     pub usage: Usage,
     pub measures: Measures,
-    network: Arc<Network>,
-    tenants: Mutex<HashMap<TenantId, Tenant>>,
+    pub(super) clients: Clients,
+    tenant_calls: Mutex<HashMap<TenantId, Arc<Semaphore>>>,
     calls: Arc<Semaphore>,
     calls_max: usize,
     tenant_calls_max: usize,
@@ -289,8 +283,8 @@ impl External {
             rotate_after: config.secrets.rotate_after,
             audits_before: config.audit_messages == MessageAudit::Before,
             measures: Measures::default(),
-            network: Network::new(parts.network, tasks, stop),
-            tenants: Mutex::default(),
+            clients: Clients::new(Network::new(parts.network, tasks, stop)),
+            tenant_calls: Mutex::default(),
             calls: Arc::new(Semaphore::new(config.egress.calls_max)),
             calls_max: config.egress.calls_max,
             tenant_calls_max: config.egress.tenant_calls_max,
@@ -313,16 +307,13 @@ impl External {
         unix_ms(self.environment.now())
     }
 
-    fn tenant<T>(&self, tenant: &TenantId, read: impl FnOnce(&Tenant) -> T) -> T {
-        let mut tenants = self.tenants.lock().unwrap_or_else(PoisonError::into_inner);
-        read(tenants.entry(tenant.clone()).or_insert_with(|| Tenant {
-            client: Client::of_tenant(Arc::clone(&self.network), tenant),
-            calls: Arc::new(Semaphore::new(self.tenant_calls_max)),
-        }))
-    }
-
-    pub fn client(&self, tenant: &TenantId) -> Client {
-        self.tenant(tenant, |tenant| tenant.client.clone())
+    fn calls_of(&self, tenant: &TenantId) -> Arc<Semaphore> {
+        let mut all = self
+            .tenant_calls
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        let new = || Arc::new(Semaphore::new(self.tenant_calls_max));
+        Arc::clone(all.entry(tenant.clone()).or_insert_with(new))
     }
 
     /// A place among the calls of the tenant and of the node.
@@ -338,7 +329,7 @@ impl External {
             };
             calls.try_acquire_owned().map_err(|_none| busy())
         };
-        let own = self.tenant(tenant, |tenant| Arc::clone(&tenant.calls));
+        let own = self.calls_of(tenant);
         Ok([
             place(own, self.tenant_calls_max, "tenant_calls_max")?,
             place(Arc::clone(&self.calls), self.calls_max, "calls_max")?,

@@ -11,12 +11,12 @@ use caxton_access::state::{
 };
 use caxton_capabilities::{Address, Name, TenantId};
 use caxton_egress::{
-    CallFailure, Destination, FailureKind, Masker, SecretValue,
+    CallFailure, Destination, FailureKind, SecretValue,
     tools::{Command, Description, Endpoint, OAuth, Session},
 };
 use tokio::time::{Instant, timeout};
 
-use super::{call::late, service::External};
+use super::{call::late, permit::Login, service::External};
 
 /// Time to open a session, and to list its tools. A server of an earlier revision may ignore the first request for 10 s.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(25);
@@ -249,16 +249,16 @@ impl External {
         &self,
         tenant: &TenantId,
         row: &ToolRow,
-        secret: Option<&SecretValue>,
-        masker: Masker,
+        Login {
+            client,
+            secret,
+            masker,
+        }: Login,
     ) -> Result<Listing, CallFailure> {
-        let (client, endpoint) = (
-            self.client(tenant),
-            self.endpoint(tenant, row, secret.is_some())?,
-        );
+        let endpoint = self.endpoint(tenant, row, secret.is_some())?;
         let opened = timeout(
             OPEN_TIMEOUT,
-            Session::open(&client, &endpoint, secret, masker),
+            Session::open(&client, &endpoint, secret.as_deref(), masker),
         )
         .await;
         Listing::of(Arc::new(opened.map_err(|_late| late(OPEN_TIMEOUT))??)).await
@@ -269,9 +269,9 @@ impl External {
         &self,
         name: &Address,
         row: &ToolRow,
-        (secret, masker): (Option<Arc<SecretValue>>, Masker),
+        login: Login,
     ) -> Result<Listing, CallFailure> {
-        let slot = self.sessions.slot(name, row, secret.as_ref());
+        let slot = self.sessions.slot(name, row, login.secret.as_ref());
         let mut last = slot.lock().await;
         match &*last {
             Some((at, Err(failure))) if at.elapsed() < FAILURE_FRESH_FOR => {
@@ -293,10 +293,7 @@ impl External {
         };
         let result = match listed {
             Some(listing) => Ok(listing),
-            None => {
-                self.open(&name.tenant, row, secret.as_deref(), masker)
-                    .await
-            }
+            None => self.open(&name.tenant, row, login).await,
         };
         *last = Some((Instant::now(), result.clone()));
         result
@@ -313,10 +310,10 @@ impl External {
         secret: Option<(&Address, &SecretRow)>,
     ) -> Result<Listing, CallFailure> {
         let _places = self.admit(tenant)?;
-        let (value, masker) = self
-            .for_inspection(secret, |binding| is_bound(binding, row))
+        let login = self
+            .for_inspection(tenant, secret, |binding| is_bound(binding, row))
             .await?;
-        let listing = self.open(tenant, row, value.as_deref(), masker).await?;
+        let listing = self.open(tenant, row, login).await?;
         let checked = tokio::task::spawn_blocking(|| listing.without_defects()).await;
         checked
             .map_err(|_panic| FailureKind::Invalid.because("the schema of a tool cannot be used"))

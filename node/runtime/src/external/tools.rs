@@ -12,19 +12,24 @@ use tokio::time::timeout;
 
 use super::{
     call::{Call, late},
+    permit::{Approval, CallPermit, Cost, Description},
     sessions::{Listing, is_bound},
 };
 
 /// Tools in the list of one program.
 const LISTED_MAX: usize = 1_024;
 
-impl Call<'_> {
-    async fn listing(
-        &self,
-        in_force: &InForce,
-        name: &Address,
-        row: &ToolRow,
-    ) -> Result<Listing, CallFailure> {
+/// The description of a request that only lists a server's tools.
+fn of_listing() -> Description<'static> {
+    Description {
+        summary: "list of its tools".to_owned(),
+        approval: Approval::None,
+        cost: Cost::Free,
+    }
+}
+
+impl CallPermit<'_> {
+    async fn listing(&self, name: &Address, row: &ToolRow) -> Result<Listing, CallFailure> {
         let server = match &row.server {
             ToolServer::Url(url) => Destination::parse(url)?.origin().to_string(),
             ToolServer::Command(entry) => format!("command {entry}"),
@@ -32,12 +37,14 @@ impl Call<'_> {
         let (user, is_bound) = ((ExternalKind::Tool, name), |binding: &Binding| {
             is_bound(binding, row)
         });
-        let credential = self
-            .credential(in_force, row.secret.as_ref(), user, &server, is_bound)
+        let login = self
+            .login(row.secret.as_ref(), user, &server, is_bound)
             .await?;
-        self.service.session(name, row, credential).await
+        self.call.service.session(name, row, login).await
     }
+}
 
+impl Call<'_> {
     pub(super) async fn call_tool(
         &self,
         name: &str,
@@ -50,20 +57,34 @@ impl Call<'_> {
             self.service.access.in_force(),
             self.named(ExternalKind::Tool, server)?,
         );
-        let request = (PolicyAction::Execute, ExternalKind::Tool, server);
-        self.authorize(
-            &in_force,
-            Some(&self.right(Action::Tool, name)?),
-            request,
-            None,
-        )?;
-        let missing = || {
-            FailureKind::NotFound.because(format!(
-                "the server of tools `{address}` does not exist: `caxton tool add` adds it"
-            ))
+        let target = self.target((Action::Tool, name), (ExternalKind::Tool, server))?;
+        let request = target.request;
+        let describe = || {
+            let row = in_force.access.tools.get(&address).ok_or_else(|| {
+                FailureKind::NotFound.because(format!(
+                    "the server of tools `{address}` does not exist: `caxton tool add` adds it"
+                ))
+            })?;
+            // A tool without an approved description is never called. The list says why, and no operator is asked.
+            if !row.approved.contains_key(tool) {
+                return Ok((
+                    Description {
+                        cost: Cost::Call,
+                        ..of_listing()
+                    },
+                    row,
+                ));
+            }
+            let show = Box::new(|| (format!("tool {name}"), arguments.into()));
+            let description = Description {
+                summary: format!("call of {tool}"),
+                approval: Approval::Holdable(CallFacts::Tool { name, arguments }, show),
+                cost: Cost::Call,
+            };
+            Ok((description, row))
         };
-        let row = in_force.access.tools.get(&address).ok_or_else(missing)?;
-        let listing = self.listing(&in_force, &address, row).await?;
+        let (permit, row) = self.permit(&in_force, target, describe).await?;
+        let listing = permit.listing(&address, row).await?;
         let listed = listing.tools.iter().find(|(listed, _)| listed.name == tool);
         let (description, digest) = listed.ok_or_else(|| {
             FailureKind::NotFound.because(match listing.unusable.get(tool) {
@@ -77,9 +98,6 @@ impl Call<'_> {
             );
             return Err(self.deny(request, &reason, ""));
         }
-        self.require_approval(request, CallFacts::Tool { name, arguments }, || {
-            (format!("tool {name}"), arguments.into())
-        })?;
         let key = self.idempotency_key();
         let span = hex(&self.caller.handled.id.span_id(0));
         let request = ToolRequest {
@@ -117,12 +135,20 @@ impl Call<'_> {
             .iter()
             .filter(|(tool, _)| self.may_call(in_force, name, tool))
             .collect();
-        if allowed.is_empty() {
+        let Some((first, _)) = allowed.first() else {
             return Vec::new();
-        }
+        };
+        let listing = async {
+            let (server, tool) = (name.agent.as_str(), format!("{}/{first}", name.agent));
+            let target = self.target((Action::Tool, &tool), (ExternalKind::Tool, server))?;
+            let (permit, ()) = self
+                .permit(in_force, target, || Ok((of_listing(), ())))
+                .await?;
+            permit.listing(name, row).await
+        };
         // One server that hangs must leave time to return those of the others.
         let time = self.caller.limits.wait / 2;
-        let listing = timeout(time, self.listing(in_force, name, row))
+        let listing = timeout(time, listing)
             .await
             .unwrap_or_else(|_late| Err(late(time)));
         let listing = listing.inspect_err(|failure| {

@@ -52,22 +52,31 @@ impl External {
 
     async fn keep_up(&self) {
         let mut changes = self.access.changes();
-        let mut searched: Option<Instant> = None;
+        let (mut searched, mut job): (Option<Instant>, _) = (None, None);
         loop {
             let access = Arc::clone(&changes.borrow_and_update().access);
             self.values.retain(&access);
             self.sessions.retain(&access);
             self.pools.retain(&access);
             let round = ROUND_MAX.min(self.rotate_after / 4);
-            // Not at each change, because it reads all secrets.
-            if matches!(*self.control.role().borrow(), Role::Leader { .. })
-                && searched.is_none_or(|searched| searched.elapsed() >= round)
-            {
-                if let Err(error) = self.reseal_tenant_keys(&access).await {
+            let is_leader = matches!(*self.control.role().borrow(), Role::Leader { .. });
+            if !is_leader || (access.secrets.is_empty() && access.tenant_keys.is_empty()) {
+                job = None;
+            } else if searched.is_none_or(|searched| searched.elapsed() >= round) {
+                // Not at each change, because it reads all secrets.
+                let job = job.get_or_insert_with(|| self.environment.job("rotation-secrets"));
+                let of_tenants = self.reseal_tenant_keys(&access).await;
+                if let Err(error) = &of_tenants {
                     tracing::warn!(%error, "cannot seal the key of a tenant with the new key");
                 }
-                let is_done = self.reseal(&access).await;
-                searched = is_done.then(Instant::now);
+                let (due, resealed) = self.reseal(&access).await;
+                let (backlog, is_full) = ((due - resealed) as u64, resealed == RESEALED_MAX);
+                if of_tenants.is_ok() && (backlog == 0 || is_full) {
+                    job.succeed(backlog);
+                } else {
+                    job.fail("a new key cannot be made or stored", backlog);
+                }
+                searched = (!is_full).then(Instant::now);
             }
             let is_unused = access.secrets.is_empty()
                 && access.tools.is_empty()
@@ -95,10 +104,12 @@ impl External {
         self.values.keys.has(&sealed.kek) && (is_old || has_expired || sealed.kek != own)
     }
 
-    /// Calls go on meanwhile: a node opens the old row until it has the new one. Returns false if more secrets can follow at once.
-    async fn reseal(&self, access: &Access) -> bool {
+    /// Calls go on meanwhile: a node opens the old row until it has the new one. Returns the number of secrets that were due, and
+    /// of those that no longer are.
+    async fn reseal(&self, access: &Access) -> (usize, usize) {
+        let due = Vec::from_iter(access.secrets.iter().filter(|(_, row)| self.is_due(row)));
         let mut rows = Vec::new();
-        for (name, row) in access.secrets.iter().filter(|(_, row)| self.is_due(row)) {
+        for &(name, row) in &due {
             match self.resealed(name, row).await {
                 Ok(next) => rows.push((name, row, next)),
                 Err(error) => {
@@ -112,9 +123,9 @@ impl External {
                 break;
             }
         }
-        let is_done = rows.len() < RESEALED_MAX;
+        let resealed = rows.len();
         if rows.is_empty() {
-            return true;
+            return (due.len(), 0);
         }
         let author = Author {
             operator: self.access.owner(),
@@ -127,7 +138,7 @@ impl External {
         };
         if let Err(error) = self.access.change(author, change).await {
             tracing::debug!(%error, "cannot commit new data keys of secrets; trying again");
-            return true;
+            return (due.len(), 0);
         }
         for (name, _, next) in &rows {
             let key = next.sealed.as_ref().map_or("", |sealed| &sealed.kek);
@@ -138,6 +149,6 @@ impl External {
                 .append(event.ended(Ending::Success, &format!("new data key under key {key}")));
         }
         tracing::info!(secrets = rows.len(), "rotated the data keys of secrets");
-        is_done
+        (due.len(), resealed)
     }
 }

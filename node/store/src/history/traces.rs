@@ -68,6 +68,7 @@ impl Counts {
             Step::Started { .. }
             | Step::Handled { .. }
             | Step::Answered
+            | Step::Unread
             | Step::DeadLettered { .. }
             | Step::Content { .. }
             | Step::NodeRole(_)

@@ -60,7 +60,8 @@ impl Rules {
         let (rule, severity, text) = if let Some(denials) = denials(event) {
             let code = event.outcome.reason_code;
             // A page that was open asks once whether its session is still valid. Its operator has done nothing.
-            let is_open_page = action == SESSION_CHECK && code != Some(Reason::CertificateRevoked);
+            let is_open_page = event.verb_and_request().1 == Some(SESSION_CHECK)
+                && code != Some(Reason::CertificateRevoked);
             // A revoked agent does not run, so the actor has only addressed one.
             let is_of_receiver = event.event_type == EventType::AuthorizationDeny
                 && matches!(code, Some(Reason::AgentRevoked | Reason::EntityRevoked))
@@ -295,7 +296,7 @@ mod tests {
         );
         assert_eq!(raised(&mut rules, &revoked), None);
         let mut of_a_page = denial("key_2", 0, "").because(Reason::KeyRevoked);
-        of_a_page.action = Text::escape(SESSION_CHECK);
+        of_a_page.context.request = Some(Text::escape(SESSION_CHECK));
         assert_eq!(raised(&mut rules, &of_a_page), None);
         let done = |kind| {
             event(

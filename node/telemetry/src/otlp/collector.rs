@@ -10,6 +10,7 @@ use std::{
 };
 
 use caxton_egress::{CallFailure, Client};
+use caxton_environment::jobs::Job;
 use flate2::{Compression, write::GzEncoder};
 use http::{HeaderValue, Method, header};
 use httpdate::parse_http_date;
@@ -47,8 +48,7 @@ pub(super) struct Collector {
     pub(super) client: Client,
     pub(super) resource: Message,
     pub(super) dropped: Arc<AtomicU64>,
-    /// Whether the last request has failed, which was logged.
-    pub(super) is_failing: bool,
+    pub(super) job: Job,
     /// Whether the last response has rejected items, which was logged.
     pub(super) is_rejecting: bool,
 }
@@ -74,7 +74,6 @@ impl Collector {
                     .map_or(items.len(), |last| last + 1),
             );
             let sent = self.send(request(&self.resource, batch)).await;
-            let was_failing = std::mem::replace(&mut self.is_failing, sent.is_err());
             let response = match sent {
                 Ok(response) => response,
                 Err(Failure {
@@ -82,7 +81,10 @@ impl Collector {
                     retry_after,
                     ..
                 }) => {
-                    if !was_failing {
+                    if self
+                        .job
+                        .fail("the collector does not accept it", items.len() as u64)
+                    {
                         tracing::warn!(signal, error, "the OTLP export fails, and data is dropped");
                     }
                     self.count_dropped(items.len() as u64);
@@ -104,7 +106,7 @@ impl Collector {
                 }
                 self.count_dropped(rejected.min(u32::MAX.into()));
             }
-            if was_failing {
+            if self.job.succeed(rest.len() as u64) {
                 tracing::info!(signal, "the OTLP export has resumed");
             }
             items = rest;

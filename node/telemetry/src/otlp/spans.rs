@@ -71,6 +71,7 @@ const fn is_end(step: &Step) -> bool {
         step,
         Step::Handled { .. }
             | Step::Answered
+            | Step::Unread
             | Step::Refused { .. }
             | Step::Unsent { .. }
             | Step::DeadLettered { .. }

@@ -108,6 +108,7 @@ fn agent() -> Address {
 
 fn key(hash: u8) -> KeyRow {
     KeyRow {
+        has_lineage: true,
         hash: [hash; 32],
         operator: name("ann"),
         scopes: Vec::new(),
@@ -182,7 +183,9 @@ fn changes_and_deletions_of_both_sides_survive_a_restore() {
         access.add_key(&name("second"), key(2))?;
         access.revoke_key(&name("first"), record)
     });
-    restored.edit(30, |access, record| access.revoke_agent(&agent(), record));
+    restored.edit(30, |access, record| {
+        access.revoke_agent(&agent(), record, crate::state::Level::Cluster)
+    });
     let access = restored.recover(40, &mut members);
     assert!(access.policies.is_empty() && access.keys.len() == 2);
     assert!(access.keys[&name("first")].revoked.is_some());
@@ -196,15 +199,17 @@ fn earlier_change_of_a_row_stays_with_the_revocations_of_both_sides() {
         members.edit(20, |access, record| {
             set_role(access, "viewer", record.clone())?;
             access.add_key(&name("twice"), key(2))?;
-            access.revoke_agent(&agent(), record.clone())?;
-            access.block_tenant(&acme(), record, true)
+            access.revoke_agent(&agent(), record.clone(), crate::state::Level::Cluster)?;
+            access.block_tenant(&acme(), record, true, crate::state::Level::Cluster)
         });
-        members.edit(21, |access, _| access.reinstate_agent(&agent()));
+        members.edit(21, |access, _| {
+            access.reinstate_agent(&agent(), crate::state::Level::Cluster)
+        });
         restored.edit(30, |access, record| {
             access.add_key(&name("twice"), key(3))?;
             access.revoke_key(&name("twice"), record.clone())?;
             access.set_tenant(&acme(), [("agents".to_owned(), 1)].into(), record.clone())?;
-            access.revoke_agent(&agent(), record.clone())?;
+            access.revoke_agent(&agent(), record.clone(), crate::state::Level::Cluster)?;
             access.revoke_operator(&name("ann"), Some(record))
         });
         let access = if is_restored_leading {
@@ -224,7 +229,9 @@ fn earlier_change_of_a_row_stays_with_the_revocations_of_both_sides() {
 fn revocation_of_an_entity_is_a_row_of_its_own() {
     let entity = agent().with_entity("ann@example.com/é #1".parse().unwrap());
     let (mut members, mut restored) = both_sides();
-    members.edit(20, |access, record| access.revoke_agent(&entity, record));
+    members.edit(20, |access, record| {
+        access.revoke_agent(&entity, record, crate::state::Level::Cluster)
+    });
     let access = restored.recover(40, &mut members);
     assert_eq!(Vec::from_iter(access.agents.keys()), [&entity]);
 }

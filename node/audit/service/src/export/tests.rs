@@ -130,6 +130,8 @@ fn exporter(data: &Path, log: &Log, address: SocketAddr) -> Exporter {
         form: Form::Line,
         target: Arc::new(Target::Syslog(receiver)),
         checkpoint: checkpoint.subscribe(),
+        hold: Hold::default(),
+        job: Arc::new(caxton_environment::Environment::new()).job("audit-export"),
     }
 }
 

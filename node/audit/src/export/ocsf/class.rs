@@ -61,16 +61,17 @@ impl Class {
             E::SessionTunnelDown => class(TUNNEL, 2),
             E::SessionTunnelRekeyed => class(TUNNEL, 3),
             E::FlowOpened | E::FlowClosed => class(TUNNEL, OTHER),
-            E::CertificateIssued | E::KeyCreated => class(ENTITY, 1),
+            E::CertificateIssued | E::KeyCreated | E::AdminCreated => class(ENTITY, 1),
             E::CertificateRenewed
             | E::CertificateRotated
             | E::PolicyUpdated
             | E::ConfigurationChanged
             | E::OperatorUpdated
             | E::TenantUpdated
+            | E::AdminUpdated
             | E::AuditRetention
             | E::AuditRepaired => class(ENTITY, 3),
-            E::PolicyRemoved => class(ENTITY, 4),
+            E::PolicyRemoved | E::AdminDeleted => class(ENTITY, 4),
             E::AgentEnrolled | E::MemberAdmitted => class(ENTITY, 6),
             E::AgentUnenrolled | E::MemberRemoved => class(ENTITY, 7),
             E::EnrollmentTokenCreated => class(ENTITY, 1),
@@ -95,6 +96,7 @@ impl Class {
             | E::AuditSuppressed
             | E::AlertRaised
             | E::PasswordChanged
+            | E::BackupRestored
             | E::AuditGap => class(ENTITY, OTHER),
             E::RoleGranted => class(ACCESS, 3),
             E::RoleRemoved => class(ACCESS, 4),

@@ -11,6 +11,8 @@ fn exporter(data: &Path, log: &Log, to: &Path) -> Exporter {
         form: Form::Ndjson,
         target: Arc::new(Target::File(to.to_owned())),
         checkpoint: watch::Sender::new(Arc::new(log.checkpoint().clone())).subscribe(),
+        hold: Hold::default(),
+        job: Arc::new(caxton_environment::Environment::new()).job("audit-export"),
     }
 }
 

@@ -1,0 +1,168 @@
+//! Restores of tenants, of single kinds, and of an agent beside the live one.
+
+use anyhow::Result;
+use caxton_cluster_tests::{Home, NodeProcess};
+
+use crate::node::{
+    binary,
+    shell::{refused, succeed, until},
+};
+
+const RESTORE: &str = "caxton restore all.backup --passphrase-file passphrase";
+/// All that belongs to `acme`, without times.
+const ACME: &str =
+    "set -e; caxton tenant show acme --jq '[.state, .quota, .roles, .teams, .classes]'
+    caxton operator show lead --jq '[.roles, .groups]'; caxton secret show acme/signing --jq .grants
+    for kind in agent secret model hook; do caxton $kind list --tenant acme -o name; done
+    caxton agent kv list acme/tally -o name";
+
+/// The tenants `acme` and `other`, and their backup.
+fn backed_up(more: &str) -> Result<(Home, NodeProcess)> {
+    let mut home = Home::new(binary())?;
+    home.set("CAXTON_EGRESS_ALLOW_PRIVATE", "127.0.0.1:9");
+    let node = home.start_node(&[])?;
+    succeed(
+        &home,
+        &format!(
+            "set -e; umask 077; echo 'a passphrase of the test' >passphrase; echo value-of-a-test >value
+            caxton tenant create acme --agents 5; caxton tenant create other
+            caxton operator set lead --role project-manager@acme; caxton apikey create lead --operator lead --out lead
+            caxton group set web@acme --operator lead; caxton tenant grant acme --group web@acme --role agent-designer
+            caxton agent deploy demo:tally --tenant acme; caxton agent deploy demo:tally --tenant other
+            caxton agent kv set acme/tally colour red; caxton agent classify acme/tally confidential
+            caxton secret set acme/signing --file value; caxton secret grant acme/signing --to tally
+            caxton model add acme/local --provider ollama --url http://127.0.0.1:9
+            caxton hook add acme/orders --to acme/tally --secret signing --signature github
+            {more}
+            caxton backup all.backup --passphrase-file passphrase"
+        ),
+    )?;
+    Ok((home, node))
+}
+
+fn delete_tenant(home: &Home, tenant: &str) -> Result<()> {
+    succeed(home, &format!("caxton tenant delete {tenant} --yes"))?;
+    until(home, &format!("caxton tenant show {tenant}; test $? = 3")).map(drop)
+}
+
+#[test]
+fn deleted_tenant_returns_whole_and_alone_also_during_a_freeze() -> Result<()> {
+    let (home, _node) = backed_up("")?;
+    let before = succeed(&home, ACME)?;
+    let listed = succeed(&home, &format!("{RESTORE} --list --tenant acme"))?;
+    for name in ["tally", "signing", "local", "orders"] {
+        assert!(
+            listed.contains(name) && !listed.contains("other"),
+            "{listed}"
+        );
+    }
+    delete_tenant(&home, "acme")?;
+    delete_tenant(&home, "other")?;
+    succeed(&home, "caxton agent freeze --all --yes --reason drill")?;
+    succeed(
+        &home,
+        &format!("{RESTORE} --tenant acme --dry-run && ! caxton tenant show acme"),
+    )?;
+    succeed(
+        &home,
+        &format!("{RESTORE} --tenant acme && caxton agent unfreeze"),
+    )?;
+    assert_eq!(succeed(&home, ACME)?, before);
+    refused(&home, "caxton tenant show other", "CX0404")?;
+    refused(
+        &home,
+        "caxton tenant quota acme --none --api-key-file lead",
+        "CX0403",
+    )?;
+    refused(&home, &format!("{RESTORE} --tenant typo"), "typo")?;
+    succeed(&home, &format!("{RESTORE} --tenant acme"))?;
+    assert_eq!(succeed(&home, ACME)?, before);
+    Ok(())
+}
+
+#[test]
+fn blocks_and_revocations_stay_through_a_restore() -> Result<()> {
+    let (home, _node) =
+        backed_up("caxton tenant block other --yes; caxton revoke agent acme/tally --yes")?;
+    succeed(&home, "caxton revoke key lead --yes")?;
+    delete_tenant(&home, "acme")?;
+    delete_tenant(&home, "other")?;
+    succeed(&home, RESTORE)?;
+    assert_eq!(
+        succeed(&home, "caxton tenant show other --jq .state")?,
+        "blocked"
+    );
+    assert_eq!(
+        succeed(&home, "caxton agent show acme/tally --jq .state")?,
+        "suspended"
+    );
+    refused(&home, "caxton whoami --api-key-file lead", "revoked")
+}
+
+#[test]
+fn restore_of_a_deleted_tenant_undoes_nothing_but_the_deletion() -> Result<()> {
+    let (home, _node) = backed_up("")?;
+    succeed(
+        &home,
+        "set -e; caxton tenant quota acme --agents 2; caxton agent classify acme/tally restricted
+        caxton operator set lead --role none
+        caxton tenant revoke acme --group web@acme --role agent-designer
+        caxton model delete acme/local --yes; caxton tenant block other --yes",
+    )?;
+    let before = succeed(&home, ACME)?;
+    delete_tenant(&home, "acme")?;
+    delete_tenant(&home, "other")?;
+    // A later tenant of that name has other restrictions.
+    succeed(&home, "caxton tenant create acme --agents 9")?;
+    delete_tenant(&home, "acme")?;
+    let said = succeed(&home, &format!("{RESTORE} 2>&1"))?;
+    assert!(said.contains("acme/local (deleted since"), "{said}");
+    assert_eq!(succeed(&home, ACME)?, before);
+    assert_eq!(
+        succeed(&home, "caxton tenant show other --jq .state")?,
+        "blocked"
+    );
+    succeed(
+        &home,
+        &format!("{RESTORE} --only models && caxton model show acme/local"),
+    )
+    .map(drop)
+}
+
+#[test]
+fn only_the_named_kinds_return_and_a_copy_stays_stopped() -> Result<()> {
+    let (home, _node) = backed_up("")?;
+    succeed(
+        &home,
+        "set -e; caxton hook delete acme/orders --yes; caxton model delete acme/local --yes
+        caxton agent delete other/tally --yes; caxton agent kv set acme/tally colour blue",
+    )?;
+    succeed(
+        &home,
+        &format!("{RESTORE} --only models && caxton model show acme/local"),
+    )?;
+    assert_eq!(
+        succeed(&home, "caxton hook list -o name; caxton agent list -o name")?,
+        "acme/tally"
+    );
+    let copy = format!("{RESTORE} --agent acme/tally --as earlier");
+    succeed(&home, &copy)?;
+    let shown = "caxton agent show acme/earlier --jq .state; for a in earlier tally; do caxton agent kv get acme/$a colour; echo; done";
+    assert_eq!(
+        Vec::from_iter(succeed(&home, shown)?.split_whitespace()),
+        ["stopped", "red", "blue"]
+    );
+    assert!(succeed(&home, "caxton tenant show acme --jq .classes")?.contains("earlier"));
+    refused(&home, &copy, "exists")?;
+    // The backup also has the model that would be restored first.
+    succeed(
+        &home,
+        "caxton model delete acme/local --yes; caxton agent delete acme/tally --yes; caxton tenant quota acme --agents 1",
+    )?;
+    refused(
+        &home,
+        &format!("{RESTORE} --only agents,models --tenant acme"),
+        "quota",
+    )?;
+    refused(&home, "caxton model show acme/local", "CX0404")
+}
