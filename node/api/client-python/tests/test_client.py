@@ -123,8 +123,10 @@ def test_runs_are_listed_in_pages_and_cancelled(caxton, name):
     entity = f"{name} &?#%+ä"
     runs = [caxton.send(f"default/jobs/{entity}", script).id for script in ("nap 1", "promise paid\ncheck")]
     caxton.wait_run(runs[1], until="waiting")
-    caxton.cancel_run(runs[1], reason="not needed")
-    assert caxton.wait_run(runs[1]).state == "cancelled"
+    caxton.cancel_run(runs[1], reason="a note", message="not needed")
+    cancelled = caxton.wait_run(runs[1])
+    assert cancelled.state == "cancelled"
+    assert "not needed" in cancelled.result.text and "a note" not in cancelled.result.text
     first = caxton.list_runs(entity=entity, limit=1)
     second = caxton.list_runs(entity=entity, limit=1, cursor=first.next)
     assert [run.id for run in [*second, *first]] == runs
@@ -147,10 +149,11 @@ def test_decision_whose_response_is_lost_succeeds_and_the_opposite_one_fails(clu
     run = caxton.send(job, REFUND).id
     (approval,) = caxton.wait_run(run, until="waiting").approvals
     with Client([cluster.faulty("lose"), cluster.urls[1]]) as faulty:
-        assert faulty.refuse(approval, reason="too much").state == "refused"
+        assert faulty.refuse(approval, reason="a note", message="too much").state == "refused"
     with Client([cluster.faulty("lose"), cluster.urls[1]]) as faulty, pytest.raises(ApiError, match="CX0409"):
         faulty.approve(approval)
-    assert "too much" in caxton.wait_run(run).result.text
+    told = caxton.wait_run(run).result.text
+    assert "too much" in told and "a note" not in told
 
 
 def test_stream_has_each_part_once_over_connections_that_break_inside_events(cluster, job, name):

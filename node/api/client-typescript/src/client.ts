@@ -43,7 +43,10 @@ export interface ListOptions extends CallOptions {
 }
 
 type StreamOptions = CallOptions & { after?: string };
+/** `reason` is a note for the audit log and for approvers. */
 type DecisionOptions = CallOptions & { reason?: string };
+/** `message` is for the program and the sender. */
+type RefusalOptions = DecisionOptions & { message?: string };
 
 /** A client of one cluster. */
 export class Client {
@@ -129,9 +132,9 @@ export class Client {
   /** Returns when the cancellation is stored. `force` does not let the program compensate. */
   async cancelRun(
     run: string,
-    { reason, force, ...options }: DecisionOptions & { force?: boolean } = {},
+    { reason, message, force, ...options }: RefusalOptions & { force?: boolean } = {},
   ): Promise<void> {
-    await this.#call(post(path('runs', run, 'cancel'), { reason, force }), this.#attempts(options));
+    await this.#call(post(path('runs', run, 'cancel'), { reason, message, force }), this.#attempts(options));
   }
 
   /** The run must have started the promise. Its first value stands. */
@@ -159,18 +162,18 @@ export class Client {
     return this.#decide(approval, true, options);
   }
 
-  /** The held call fails as `denied`, with the reason. */
-  async refuse(approval: Pick<Approval, 'id' | 'digest'> | string, options: DecisionOptions = {}): Promise<Approval> {
+  /** The held call fails as `denied`, with `message`. */
+  async refuse(approval: Pick<Approval, 'id' | 'digest'> | string, options: RefusalOptions = {}): Promise<Approval> {
     return this.#decide(approval, false, options);
   }
 
   async #decide(
     approval: Pick<Approval, 'id' | 'digest'> | string,
     isApproved: boolean,
-    { reason, ...options }: DecisionOptions,
+    { reason, message, ...options }: RefusalOptions,
   ): Promise<Approval> {
     const { id, digest } = typeof approval === 'string' ? { id: approval, digest: undefined } : approval;
-    const request = post(path('approvals', id, isApproved ? 'approve' : 'refuse'), { reason, digest });
+    const request = post(path('approvals', id, isApproved ? 'approve' : 'refuse'), { reason, message, digest });
     const attempts = this.#attempts(options);
     try {
       return new Approval(await this.#call(request, attempts));

@@ -127,7 +127,7 @@ export class Approval extends Content {
   readonly state: 'pending' | 'approved' | 'refused' | 'expired' | 'withdrawn';
   readonly target: string;
   readonly digest: string;
-  readonly decisions: { by: string; at: string; approved: boolean; reason: string }[];
+  readonly decisions: { by: string; at: string; approved: boolean; reason: string; message?: string }[];
   declare readonly fields: Fields;
 
   constructor(fields: Fields) {

@@ -156,8 +156,10 @@ test('runs are listed in pages and cancelled', async () => {
   const runs = [];
   for (const script of ['nap 1', 'promise paid\ncheck']) runs.push((await caxton.send(newJob(entity), script)).id);
   await caxton.waitRun(runs[1], { until: 'waiting' });
-  await caxton.cancelRun(runs[1], { reason: 'not needed' });
-  assert.equal((await caxton.waitRun(runs[1])).state, 'cancelled');
+  await caxton.cancelRun(runs[1], { reason: 'a note', message: 'not needed' });
+  const cancelled = await caxton.waitRun(runs[1]);
+  assert.equal(cancelled.state, 'cancelled');
+  assert.ok(cancelled.result.text.includes('not needed') && !cancelled.result.text.includes('a note'));
   const first = await caxton.listRuns({ entity, limit: 1 });
   const second = await caxton.listRuns({ entity, limit: 1, cursor: first.next });
   assert.deepEqual(
@@ -180,9 +182,11 @@ test('held call is shown, and approved only with its digest', async () => {
 test('decision whose response is lost succeeds, and the opposite one fails', async () => {
   const { id } = await caxton.send(newJob(), REFUND);
   const [approval] = (await caxton.waitRun(id, { until: 'waiting' })).approvals;
-  assert.equal((await clientOf(faulty('lose'), URLS[1]).refuse(approval, { reason: 'too much' })).state, 'refused');
+  const texts = { reason: 'a note', message: 'too much' };
+  assert.equal((await clientOf(faulty('lose'), URLS[1]).refuse(approval, texts)).state, 'refused');
   await assert.rejects(clientOf(faulty('lose'), URLS[1]).approve(approval), { status: 409 });
-  assert.match((await caxton.waitRun(id)).result.text, /too much/);
+  const told = (await caxton.waitRun(id)).result.text;
+  assert.ok(told.includes('too much') && !told.includes('a note'), told);
 });
 
 test('stream has each part once over connections that break inside events', async () => {

@@ -145,9 +145,13 @@ class AsyncClient:
         query = {"tenant": tenant, "agent": agent, "entity": entity, "state": state, "limit": limit, "cursor": cursor}
         return await self._page("runs", query, Run.parse)
 
-    async def cancel_run(self, run: str, *, reason: str | None = None, force: bool = False) -> None:
-        """Returns when the cancellation is stored. `force` does not let the program compensate."""
-        await self._call(Request("POST", _path("runs", run, "cancel"), {"reason": reason, "force": force}))
+    async def cancel_run(
+        self, run: str, *, reason: str | None = None, message: str | None = None, force: bool = False
+    ) -> None:
+        """Returns when the cancellation is stored. `reason` is a note for the audit log, and `message` is for the
+        program and the sender. `force` does not let the program compensate."""
+        body = {"reason": reason, "message": message, "force": force}
+        await self._call(Request("POST", _path("runs", run, "cancel"), body))
 
     async def resolve_promise(self, run: str, name: str, content: Any = "") -> None:
         """The run must have started the promise. Its first value stands."""
@@ -176,19 +180,19 @@ class AsyncClient:
 
     async def approve(self, approval: Approval | str, *, reason: str | None = None) -> Approval:
         """Given an `Approval` instead of an id, the node approves only a call with its digest."""
-        return await self._decide(approval, reason, is_approved=True)
+        return await self._decide(approval, {"reason": reason}, is_approved=True)
 
-    async def refuse(self, approval: Approval | str, *, reason: str | None = None) -> Approval:
-        """The held call fails as `denied`, with the reason."""
-        return await self._decide(approval, reason, is_approved=False)
+    async def refuse(
+        self, approval: Approval | str, *, reason: str | None = None, message: str | None = None
+    ) -> Approval:
+        """The held call fails as `denied`, with `message`. `reason` is a note for the audit log and for approvers."""
+        return await self._decide(approval, {"reason": reason, "message": message}, is_approved=False)
 
-    async def _decide(self, approval: Approval | str, reason: str | None, *, is_approved: bool) -> Approval:
+    async def _decide(self, approval: Approval | str, texts: dict[str, str | None], *, is_approved: bool) -> Approval:
         name, digest = (approval, None) if isinstance(approval, str) else (approval.id, approval.digest)
         path, attempts = _path("approvals", name, "approve" if is_approved else "refuse"), self._attempts(None)
         try:
-            return Approval.parse(
-                await self._call(Request("POST", path, {"reason": reason, "digest": digest}), attempts)
-            )
+            return Approval.parse(await self._call(Request("POST", path, {**texts, "digest": digest}), attempts))
         except ApiError as error:
             if error.status != 409 or not attempts.may_have_arrived:
                 raise

@@ -101,6 +101,7 @@ class Decision:
     by: str
     approved: bool
     reason: str
+    message: str
 
 
 @dataclass(frozen=True)
@@ -120,7 +121,10 @@ class Approval:
     @classmethod
     def parse(cls, fields: dict[str, Any]) -> Approval:
         names = ("id", "run", "agent", "state", "target", "digest")
-        decisions = [Decision(one["by"], one["approved"], one["reason"]) for one in fields.get("decisions", [])]
+        decisions = [
+            Decision(one["by"], one["approved"], one["reason"], one.get("message", ""))
+            for one in fields.get("decisions", [])
+        ]
         return cls(
             **{name: fields[name] for name in names}, content=_content(fields), decisions=decisions, fields=fields
         )
