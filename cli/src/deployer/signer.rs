@@ -127,7 +127,7 @@ async fn introduce(client: &Client, key: &IssuerKey) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Loads the user's key, after creating it if there is none.
+/// Loads the user's deployer key. Creates the file first if it does not exist.
 fn key(file: &Path) -> Result<IssuerKey, CliError> {
     if !file.exists() {
         make(file)?;

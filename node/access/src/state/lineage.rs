@@ -197,8 +197,8 @@ pub struct Descendants {
 }
 
 impl Access {
-    /// What a creation inherits from a caller with these keys and certificates. `operator` is none for the owner, who cannot
-    /// be revoked.
+    /// Returns the lineage that a creation inherits from a caller with these keys and certificates. `operator` is `None` for
+    /// the cluster's owner, because the owner cannot be revoked.
     pub fn inherited(&self, operator: Option<&Name>, credentials: Vec<Creation>) -> Lineage {
         let mut all = Lineage::default();
         for credential in credentials {
