@@ -211,6 +211,42 @@ async fn restricted_agent_gets_no_message_while_the_audit_log_cannot_be_written(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn external_call_waits_while_the_audit_log_cannot_be_written() -> Result<()> {
+    let Some((mut home, folder)) = on_a_small_disk()? else {
+        return Ok(());
+    };
+    let server = super::external::server::Server::start().await?;
+    home.set("CAXTON_EGRESS_ALLOW_PRIVATE", server.address.to_string());
+    let (data, url) = (folder.parent().context("no parent")?.to_str(), server.url());
+    let node = home.start_node(&["--data", data.context("a path that is not UTF-8")?])?;
+    succeed(
+        &home,
+        &format!(
+            "set -e; caxton agent deploy demo:script --right 'http {url}/*' --env 'BEFORE=after 100 tick fetch GET {url}/small'
+            caxton message send --to script --content 'say begun' --wait"
+        ),
+    )?;
+    let filler = format!("/proc/{}/root{}/filler", node.id(), folder.display());
+    fill(Path::new(&filler))?;
+    until("the refusal", async || {
+        let error = succeed(&home, "caxton agent list --jq '.items[0].last_error'")?;
+        Ok(error.contains("cannot be audited").then_some(()))
+    })
+    .await?;
+    let made = server.received().len();
+    fs::remove_file(&filler)?;
+    until("the call that has waited", async || {
+        Ok((server.received().len() > made).then_some(()))
+    })
+    .await?;
+    let made = server.received().len();
+    let list = "caxton audit list --type authorization.allow --actor default/script --limit 1000 --jq '.items[].action'";
+    let audited = succeed(&home, list)?.matches("fetch").count();
+    ensure!(audited >= made, "{made} calls have {audited} events");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn operations_are_refused_while_the_audit_log_cannot_be_written() -> Result<()> {
     let Some((home, folder)) = on_a_small_disk()? else {
         return Ok(());

@@ -285,6 +285,26 @@ fn member_with_other_settings_or_another_clock_is_reported() -> Result<()> {
 }
 
 #[test]
+fn member_of_another_version_is_reported() -> Result<()> {
+    let (home, version) = (Home::new(binary())?, env!("CARGO_PKG_VERSION"));
+    let first = home.start_node(&[])?;
+    succeed(
+        &home,
+        &format!(
+            "set -e; umask 077; caxton token create --join -q >token; cp -L bin/caxton newer
+            for at in $(LC_ALL=C grep -aboF caxton/{version} newer | cut -d: -f1); do
+                printf caxton/9 | dd of=newer bs=1 seek=$at conv=notrunc
+            done"
+        ),
+    )?;
+    let mut newer = Home::new(home.path().join("newer"))?;
+    let token = home.path().join("token").display().to_string();
+    newer.set("CAXTON_MESH_TOKEN_FILE", token);
+    let _second = newer.start_node(&["--name", "node-2", "--join", &first.mesh_address()?])?;
+    until_finding(&home, "versions", "warn", &format!("run {version} and 9"))
+}
+
+#[test]
 fn all_that_expires_is_reported_when_its_time_has_passed() -> Result<()> {
     let Some((mut home, shift)) = home_with_clock(binary())? else {
         return Ok(());

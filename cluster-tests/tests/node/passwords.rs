@@ -80,3 +80,29 @@ fn passwords_follow_the_configured_rules_and_expire() -> Result<()> {
     // The first password has left the history.
     set("Horse-staple-1", "")?.expect(0).map(drop)
 }
+
+#[test]
+fn password_that_a_key_has_set_ends_with_that_key() -> Result<()> {
+    needs!(Curl, Python);
+    let home = Home::new(binary())?;
+    let node = home.start_node(&[])?;
+    std::fs::write(home.path().join("code.py"), CODE)?;
+    let field = |name: &str| node.ready[name].as_str().context("no such field");
+    let (url, roots) = (field("api_url")?, field("ca_file")?);
+    let page = succeed(
+        &home,
+        &format!(
+            "set -e; umask 077; echo Horse-staple-1-battery >new
+            caxton operator set eve --role operator; caxton apikey create stolen --operator eve --out stolen
+            caxton operator password eve --password-file new --api-key-file stolen --jq .secret >secret
+            caxton revoke key stolen --yes
+            curl -s --cacert {roots} -H 'origin: {url}' -w '%{{http_code}}' {url}/console/sign-in/password \
+                -d \"operator=eve&password=$(cat new)&code=$(python3 code.py)\""
+        ),
+    )?;
+    assert!(
+        page.contains("the password is no longer valid") && page.ends_with("403"),
+        "{page}"
+    );
+    Ok(())
+}

@@ -346,8 +346,9 @@ fn facts(context: &MemberContext) -> Facts {
     let running = routes.iter().filter(|port| port.is_up()).count();
     let load = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
     let load = load.split_whitespace().next().unwrap_or("0").to_owned();
+    let version = caxton_environment::RELEASE.trim_start_matches("caxton/");
     let mut facts = Facts::from([
-        ("version".to_owned(), env!("CARGO_PKG_VERSION").to_owned()),
+        ("version".to_owned(), version.to_owned()),
         (
             "api".to_owned(),
             cluster.reachable(context.api_address).to_string(),

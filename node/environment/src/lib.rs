@@ -23,3 +23,6 @@ pub mod outbound;
 mod system;
 
 pub use system::Environment;
+
+/// The release of this binary, as `caxton/VERSION`. A test of mixed clusters changes these bytes in a copy of the binary.
+pub static RELEASE: &str = concat!("caxton/", env!("CARGO_PKG_VERSION"));
