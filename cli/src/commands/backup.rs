@@ -148,6 +148,7 @@ fn report(
     if let Some((selection, fields)) = restore.zip(document.as_object_mut()) {
         fields.insert("added".to_owned(), json!(selection.report.added));
         fields.insert("left_out".to_owned(), json!(selection.report.left_out));
+        fields.insert("notes".to_owned(), json!(selection.report.notes));
     }
     let added = restore.map(Selection::added).unwrap_or_default();
     let restored = counts(contents.agents, contents.entities, skipped);

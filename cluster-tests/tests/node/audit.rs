@@ -240,7 +240,7 @@ async fn external_call_waits_while_the_audit_log_cannot_be_written() -> Result<(
     })
     .await?;
     let made = server.received().len();
-    let list = "caxton audit list --type authorization.allow --actor default/script --limit 1000 --jq '.items[].action'";
+    let list = "caxton audit list --type authorization.allow --actor default/script --jq '.items[].action'";
     let audited = succeed(&home, list)?.matches("fetch").count();
     ensure!(audited >= made, "{made} calls have {audited} events");
     Ok(())

@@ -130,6 +130,86 @@ fn restore_of_a_deleted_tenant_undoes_nothing_but_the_deletion() -> Result<()> {
 }
 
 #[test]
+fn deleted_tenant_returns_in_steps_without_what_was_revoked_or_replaced() -> Result<()> {
+    let (home, _node) = backed_up(
+        "for name in leaked gone; do caxton secret set acme/$name --file value; done
+        caxton tenant quota acme --messages 50",
+    )?;
+    succeed(
+        &home,
+        "set -e; umask 077; echo another-value-of-a-test >value
+        caxton secret revoke acme/signing --from tally; caxton secret rotate acme/leaked --file value
+        caxton secret delete acme/gone --yes; caxton model add acme/local --tenant-tokens 50
+        caxton tenant quota acme --agents 3 --api-key-file lead; caxton tenant quota acme --messages 90",
+    )?;
+    delete_tenant(&home, "acme")?;
+    let said = succeed(
+        &home,
+        &format!("{RESTORE} --agent acme/tally 2>&1 | tr -s ' \\n' ' '"),
+    )?;
+    assert!(said.contains("gets the quota agents of 3"), "{said}");
+    let said = succeed(
+        &home,
+        &format!("{RESTORE} --tenant acme 2>&1 | tr -s ' \\n' ' '"),
+    )?;
+    for name in ["gone (deleted", "leaked (changed", "local (changed"] {
+        assert!(said.contains(name), "{name}: {said}");
+    }
+    let shown = "for kind in secret model hook; do caxton $kind list --tenant acme -o name; done
+        caxton secret show acme/signing --jq '.grants | length'; caxton tenant show acme --jq .quota.messages_per_s";
+    assert_eq!(succeed(&home, shown)?, "acme/signing\nacme/orders\n0\n50");
+    // The tenant's own limit is still its own.
+    succeed(
+        &home,
+        "caxton tenant quota acme --agents 5 --api-key-file lead",
+    )?;
+    refused(
+        &home,
+        "caxton tenant quota acme --agents 6 --api-key-file lead",
+        "CX0403",
+    )?;
+    succeed(
+        &home,
+        &format!("caxton hook delete acme/orders --yes && {RESTORE} --tenant acme"),
+    )?;
+    assert_eq!(
+        succeed(&home, "caxton hook list --tenant acme -o name")?,
+        ""
+    );
+    let said = succeed(
+        &home,
+        &format!("{RESTORE} --only secrets 2>&1 | tr -s ' \\n' ' '"),
+    )?;
+    assert!(
+        said.contains("acme/gone was deleted since the backup, and returns"),
+        "{said}"
+    );
+    Ok(())
+}
+
+#[test]
+fn dry_run_names_what_a_later_tenant_gets_and_keeps() -> Result<()> {
+    let (home, _node) = backed_up("")?;
+    succeed(&home, "caxton tenant block acme --yes")?;
+    delete_tenant(&home, "acme")?;
+    succeed(
+        &home,
+        "caxton tenant create acme --agents 50 && caxton secret set acme/signing --file value",
+    )?;
+    let said = succeed(
+        &home,
+        &format!("{RESTORE} --tenant acme --dry-run 2>&1 | tr -s ' \\n' ' '"),
+    )?;
+    for note in [
+        "gets a block and the quota agents of 5",
+        "secret acme/signing, whose name a later one has",
+    ] {
+        assert!(said.contains(note), "{note}: {said}");
+    }
+    Ok(())
+}
+
+#[test]
 fn only_the_named_kinds_return_and_a_copy_stays_stopped() -> Result<()> {
     let (home, _node) = backed_up("")?;
     succeed(

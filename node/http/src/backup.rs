@@ -128,7 +128,7 @@ async fn restore_access(
         (agents.iter().filter(|(tenant, _)| before.tenants.contains_key(**tenant))).try_for_each(|(tenant, count)| {
             match access.tenants.get(*tenant).and_then(|row| row.quota.get("agents")) {
                 Some(most) if count > most => Err(ChangeError::Invalid(format!(
-                    "tenant `{tenant}` would have {count} agents, and its quota is {most}: raise that, or restore fewer with --agent"
+                    "tenant `{tenant}` would have {count} agents, and a quota of {most}, which is the lowest of its own, the backup's and that at its deletion: raise its own, or restore fewer with --agent"
                 ))),
                 Some(_) | None => Ok(()),
             }

@@ -199,6 +199,7 @@ impl Selection {
         });
         self.kept()
             .into_iter()
+            .chain(self.report.notes.iter().cloned())
             .chain(left_out)
             .chain(copy)
             .collect()

@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, fmt};
 use caxton_capabilities::{Address, AgentClass, Classification, TenantId};
 use serde::{Deserialize, Serialize};
 
-use super::{Access, ChangeError};
+use super::{Access, ChangeError, TenantRow};
 
 /// How far the authority of a caller reaches, lowest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -139,6 +139,43 @@ impl Access {
         Ok(())
     }
 
+    /// Sets the levels of a restored tenant's quotas and block, from its row and levels at several times. Each level gets its strictest
+    /// limit.
+    pub(super) fn merge_levels(
+        &mut self,
+        tenant: &TenantId,
+        states: &[(&TenantRow, BTreeMap<String, Limits>)],
+    ) {
+        let mut all = BTreeMap::<String, Limits>::new();
+        for (row, levels) in states {
+            let quotas =
+                (row.quota.iter()).map(|(name, most)| (Restriction::Quota(tenant, name), *most));
+            let block = row
+                .blocked
+                .as_ref()
+                .map(|_| (Restriction::Block(tenant), 0));
+            for (restriction, limit) in quotas.chain(block) {
+                let recorded = levels.get(&restriction.key()).cloned();
+                let merged = all.entry(restriction.key()).or_default();
+                for (level, limit) in recorded.unwrap_or_else(|| [(Level::Cluster, limit)].into()) {
+                    let known = merged.entry(level).or_insert(limit);
+                    *known = limit.min(*known);
+                }
+            }
+        }
+        for (key, mut limits) in all {
+            let higher = limits.clone();
+            limits.retain(|level, limit| {
+                higher
+                    .iter()
+                    .all(|(other, most)| other <= level || *most > *limit)
+            });
+            if limits.keys().any(|level| *level != Level::Cluster) {
+                self.levels.insert(key, limits);
+            }
+        }
+    }
+
     /// Removes the rows of a deleted tenant and its agents. The revocations that stay are the cluster's from then on.
     pub(super) fn forget_levels(&mut self, tenant: &TenantId) {
         for key in Vec::from_iter(self.levels_of(tenant).map(|(key, _)| key.clone())) {
@@ -212,6 +249,38 @@ mod tests {
         assert!(!is_permitted(&tightened((Tenant, Some(9)))));
         assert!(is_permitted(&tightened((AllTenants, Some(10)))));
         assert!(!is_permitted(&tightened((AllTenants, None))));
+    }
+
+    #[test]
+    fn tenant_is_not_deleted_below_the_level_of_its_block_or_quota() {
+        let tenant = "acme".parse().unwrap();
+        let record = || crate::state::ChangeRecord {
+            by: "operator:ada".to_owned(),
+            at_ms: 1,
+            reason: String::new(),
+        };
+        for (setter, is_block) in [
+            (Tenant, true),
+            (Tenant, false),
+            (Cluster, true),
+            (Cluster, false),
+        ] {
+            let mut access = Access::default();
+            if is_block {
+                access
+                    .block_tenant(&tenant, record(), true, setter)
+                    .unwrap();
+            } else {
+                let quota = [("agents".to_owned(), 1)].into();
+                access
+                    .change_tenant(&tenant, None, quota, record(), setter)
+                    .unwrap();
+            }
+            assert_eq!(
+                access.begin_deletion(&tenant, record(), Tenant).is_ok(),
+                setter == Tenant
+            );
+        }
     }
 
     #[test]

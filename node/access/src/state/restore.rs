@@ -90,6 +90,8 @@ pub struct RestoreReport {
     pub added: BTreeMap<RestoreKind, usize>,
     /// What it leaves out, and why.
     pub left_out: Vec<String>,
+    /// What it changes besides, such as the block of a tenant.
+    pub notes: Vec<String>,
     /// Tenants whose names belong to later ones. Their agents must not be restored.
     pub replaced_tenants: BTreeSet<TenantId>,
     /// Whether the backup is one of this cluster.
@@ -106,6 +108,9 @@ impl Access {
             }
         }
         self.adopt_former(other);
+        for (key, record) in other.deleted_tenants.iter() {
+            self.deleted_tenants.insert(key.clone(), record.clone());
+        }
         for name in other.deleted_operators.keys() {
             if !self.operators.contains_key(name) {
                 self.deleted_operators.add(name.clone(), ());

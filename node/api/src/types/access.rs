@@ -464,8 +464,8 @@ impl Consequences {
     #[must_use]
     pub fn clauses(&self) -> String {
         let lists = [
-            ("this also ends", &self.ended),
             ("these stay in force:", &self.remaining),
+            ("this also ends", &self.ended),
         ];
         let lists = lists.into_iter().filter(|(_, list)| !list.is_empty());
         lists

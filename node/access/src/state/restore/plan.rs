@@ -1,9 +1,12 @@
 //! Decides which rows of a backup a restore adds, and which it leaves out. Pure.
 //!
 //! - A tenant that the cluster lacks returns whole: with its quota, roles, secrets, models, tools, databases and webhooks.
-//! - What was deleted on its own and not with its tenant, such as a leaked secret, returns only if its kind is named.
+//! - What was deleted on its own and not with its tenant, such as a leaked secret, returns only if its kind is named. So does
+//!   what was changed between the backup and the tenant's deletion.
 //! - Restrictions come with the agents that they restrict, whatever kinds are named, and no restore loosens one.
 
+mod deleted;
+mod externals;
 mod operators;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,8 +15,11 @@ use caxton_capabilities::{Address, AgentClass, TenantId};
 
 use super::{Reach, RestoreKind, RestoreReport, Wanted};
 use crate::state::{
-    Access, ChangeError, Table, Team, TenantRow, deleted_tenants::DeletedTenant, deployment,
-    mentions::Named, tenants::NODE,
+    Access, ChangeError, Table, Team, TenantRow,
+    deleted_tenants::{DeletedTenant, key_of},
+    deployment,
+    mentions::Named,
+    tenants::NODE,
 };
 
 /// The decisions of one restore.
@@ -27,8 +33,10 @@ struct Planner<'a> {
     whole: BTreeSet<TenantId>,
     /// What they had when this cluster deleted them.
     deleted: BTreeMap<TenantId, &'a DeletedTenant>,
-    /// The names that are left out, by kind and by whether this cluster has deleted them.
-    omitted: BTreeMap<(RestoreKind, bool), Vec<String>>,
+    /// The same for tenants of which an earlier restore has returned a part.
+    resumed: BTreeMap<TenantId, &'a DeletedTenant>,
+    /// The names that are left out, by kind and reason.
+    omitted: BTreeMap<(RestoreKind, &'static str), Vec<String>>,
     rows: Access,
     report: RestoreReport,
 }
@@ -49,6 +57,7 @@ impl Access {
             deleted_at,
             whole: BTreeSet::new(),
             deleted: BTreeMap::new(),
+            resumed: BTreeMap::new(),
             omitted: BTreeMap::new(),
             rows: Self::default(),
             report: RestoreReport {
@@ -61,12 +70,8 @@ impl Access {
         planner.later_restrictions();
         planner.policies();
         planner.operators();
-        planner.rows.secrets = planner.of_tenants(RestoreKind::Secrets, |access| &access.secrets);
-        planner.rows.models = planner.of_tenants(RestoreKind::Models, |access| &access.models);
-        planner.rows.tools = planner.of_tenants(RestoreKind::Tools, |access| &access.tools);
-        planner.rows.databases =
-            planner.of_tenants(RestoreKind::Databases, |access| &access.databases);
-        planner.rows.hooks = planner.of_tenants(RestoreKind::Hooks, |access| &access.hooks);
+        planner.externals();
+        planner.note_restored_kinds();
         Ok(planner.finish())
     }
 }
@@ -78,8 +83,8 @@ impl Planner<'_> {
         }
     }
 
-    fn omit(&mut self, kind: RestoreKind, is_deleted: bool, name: impl ToString) {
-        (self.omitted.entry((kind, is_deleted)).or_default()).push(name.to_string());
+    fn omit(&mut self, kind: RestoreKind, why: &'static str, name: impl ToString) {
+        (self.omitted.entry((kind, why)).or_default()).push(name.to_string());
     }
 
     fn is_only_of_cluster(&self) -> bool {
@@ -94,30 +99,50 @@ impl Planner<'_> {
 
     /// Whether a missing thing is restored. One that this cluster `has_deleted` on its own needs its kind to be named.
     fn takes(&mut self, kind: RestoreKind, has_deleted: bool, name: impl ToString) -> bool {
+        self.takes_unless(
+            kind,
+            has_deleted.then_some("deleted since the backup"),
+            name,
+        )
+    }
+
+    /// The same for any reason why a thing should not return unasked.
+    fn takes_unless(
+        &mut self,
+        kind: RestoreKind,
+        why_not: Option<&'static str>,
+        name: impl ToString,
+    ) -> bool {
         if self.wanted.only.contains(&kind) {
             return true;
         }
-        // SECURITY: an operator who restores one agent does not expect a secret, a webhook or a role to be valid again.
-        let is_asked =
-            self.wanted.only.is_empty() && !matches!(self.wanted.reach, Reach::AgentsOf(_));
-        if self.wanted.only.is_empty() && (has_deleted || !is_asked) {
-            self.omit(kind, has_deleted, name);
+        let why_not = why_not.or((!self.is_asked(kind)).then_some("not part of an agent"));
+        if let Some(why) =
+            why_not.filter(|_| self.wanted.only.is_empty() && self.wanted.copy.is_none())
+        {
+            self.omit(kind, why, name);
         }
-        is_asked && !has_deleted
+        why_not.is_none()
+    }
+
+    /// SECURITY: an operator who restores one agent does not expect a secret, a webhook or a role to be valid again.
+    fn is_asked(&self, kind: RestoreKind) -> bool {
+        let is_whole =
+            self.wanted.only.is_empty() && !matches!(self.wanted.reach, Reach::AgentsOf(_));
+        is_whole || self.wanted.only.contains(&kind)
     }
 
     /// Whether this cluster has deleted a missing thing on its own, and not with its tenant. `is_recorded`: it has a record
     /// of a deletion.
     fn has_deleted(
         &self,
-        tenant: &TenantId,
+        (kind, tenant): (RestoreKind, &TenantId),
         is_recorded: bool,
         was_gone: impl Fn(&DeletedTenant) -> bool,
     ) -> bool {
-        if self.whole.contains(tenant) {
-            self.deleted.get(tenant).is_some_and(|last| was_gone(last))
-        } else {
-            self.report.is_own || is_recorded
+        match self.record(kind, tenant) {
+            Some(last) => was_gone(last),
+            None => !self.whole.contains(tenant) && (self.report.is_own || is_recorded),
         }
     }
 
@@ -163,6 +188,9 @@ impl Planner<'_> {
                 let last = own.deleted_tenant(name, made_ms);
                 let last = last.filter(|last| self.report.is_own || last.row.made.at_ms == made_ms);
                 self.deleted.extend(last.map(|last| (name.clone(), last)));
+            } else if let Some(saved) = saved.filter(|_| !is_other) {
+                let last = own.deleted_tenants.get(&key_of(name, saved));
+                self.resumed.extend(last.map(|last| (name.clone(), last)));
             }
             if let Some(saved) = saved {
                 self.tenant(
@@ -204,7 +232,9 @@ impl Planner<'_> {
                 ));
             } else if self.takes(
                 RestoreKind::Roles,
-                self.has_deleted(name, false, |last| !last.row.group_roles.contains(held)),
+                self.has_deleted((RestoreKind::Roles, name), false, |last| {
+                    !last.row.group_roles.contains(held)
+                }),
                 format!("{role} of group {group}"),
             ) {
                 row.group_roles.insert(held.clone());
@@ -213,13 +243,6 @@ impl Planner<'_> {
         }
         if present.is_none() {
             self.count(RestoreKind::Tenants, 1);
-            for (key, limits) in backup.levels_of(name).filter(|(key, _)| !key.contains('/')) {
-                // A restriction whose level has changed since the backup becomes the cluster's.
-                if (self.deleted.get(name)).is_none_or(|last| last.levels.get(key) == Some(limits))
-                {
-                    self.rows.levels.insert(key.clone(), limits.clone());
-                }
-            }
         }
         self.rows.tenants.insert(name.clone(), row);
     }
@@ -307,25 +330,6 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Adds the quotas, blocks and classes that deleted tenants were given after the backup.
-    fn later_restrictions(&mut self) {
-        if self.is_only_of_cluster() {
-            return;
-        }
-        let mut later = Access::default();
-        for (name, last) in &self.deleted {
-            let row = TenantRow {
-                group_roles: BTreeSet::new(),
-                ..last.row.clone()
-            };
-            later.tenants.insert(name.clone(), row);
-            for (agent, class) in last.classes.iter().filter(|_| self.wanted.copy.is_none()) {
-                later.classes.insert(agent.clone(), *class);
-            }
-        }
-        self.rows.adopt(&later);
-    }
-
     fn policies(&mut self) {
         let (own, backup, wanted) = (self.own, self.backup, self.wanted);
         for (name, row) in backup
@@ -344,28 +348,6 @@ impl Planner<'_> {
         }
     }
 
-    /// Selects the secrets, models, tools, databases or webhooks, with the notes about deleted things that they name.
-    fn of_tenants<R: Clone + PartialEq>(
-        &mut self,
-        kind: RestoreKind,
-        table: fn(&Access) -> &Table<Address, R>,
-    ) -> Table<Address, R> {
-        let (own, mut rows) = (table(self.own), Table::default());
-        for (name, row) in table(self.backup)
-            .iter()
-            .filter(|(name, _)| !own.contains_key(*name))
-        {
-            let deleted_at = (self.deleted_at)(&format!("{kind}/{name}"));
-            let was_gone = |last: &DeletedTenant| deleted_at.is_some_and(|at| at <= last.epoch);
-            let has_deleted = self.has_deleted(&name.tenant, deleted_at.is_some(), was_gone);
-            if self.reaches(&name.tenant) && self.takes(kind, has_deleted, name) {
-                rows.insert(name.clone(), row.clone());
-            }
-        }
-        self.count(kind, rows.len());
-        rows
-    }
-
     fn finish(mut self) -> (Access, RestoreReport) {
         const NAMED_MAX: usize = 10;
         let added = BTreeSet::from_iter(
@@ -375,16 +357,11 @@ impl Planner<'_> {
                 .map(|(name, _)| name),
         );
         self.rows.former = selected(&self.backup.former, |row| added.contains(row));
-        for ((kind, is_deleted), mut names) in self.omitted {
+        for ((kind, why), mut names) in self.omitted {
             if let Some(more) = names.len().checked_sub(NAMED_MAX).filter(|more| *more > 0) {
                 names.truncate(NAMED_MAX);
                 names.push(format!("and {more} more"));
             }
-            let why = if is_deleted {
-                "deleted since the backup"
-            } else {
-                "not part of an agent"
-            };
             let text = format!(
                 "{} {} ({why}); `--only {kind}` restores that kind",
                 kind.noun(),

@@ -74,7 +74,9 @@ impl Planner<'_> {
             }
             // Another cluster keeps no record of a role that it has taken from an operator.
             let has_deleted =
-                self.has_deleted(tenant, present.is_some(), |last| !last.had(name, held));
+                self.has_deleted((RestoreKind::Roles, tenant), present.is_some(), |last| {
+                    !last.had(name, held)
+                });
             let is_taken = self.takes(RestoreKind::Roles, has_deleted, what);
             self.count(RestoreKind::Roles, is_taken.into());
             is_taken
