@@ -131,6 +131,54 @@ async fn each_protocol_reaches_only_the_agents_of_its_credential_within_its_trac
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn users_of_one_model_never_share_a_state() -> Result<()> {
+    let (home, _node, admin) = configured("")?;
+    succeed(
+        &home,
+        r#"set -e; caxton agent deploy demo:script --name plain
+        caxton agent deploy demo:script --name chat --entities --description Counts \
+            --input-schema '{"type": "object", "properties": {"entity": {"type": ["string", "null"]}}}'"#,
+    )?;
+    let key = json!({ "name": "ada", "scopes": ["send default/chat/ada"] });
+    let key = call(&admin, "POST", paths::API_KEYS, key).await?;
+    let ada = with_key(&admin, Some(text(&key, "key")?))?;
+    for (client, mut body, expected) in [
+        (&admin, json!({ "model": "chat", "user": "ada" }), "1"),
+        (&admin, json!({ "model": "chat", "user": "bob" }), "1"),
+        (
+            &admin,
+            json!({ "model": "default/chat", "safety_identifier": "ada" }),
+            "2",
+        ),
+        (
+            &admin,
+            json!({ "model": "default/chat/ada", "user": "bob" }),
+            "3",
+        ),
+        (&ada, json!({ "model": "chat", "user": "ada" }), "4"),
+        (&ada, json!({ "model": "chat", "user": "bob" }), "403"),
+        (&ada, json!({ "model": "chat" }), "403"),
+        (&admin, json!({ "model": "chat" }), "400"),
+        (&admin, json!({ "model": "chat", "user": "" }), "400"),
+        (&admin, json!({ "model": "plain", "user": "ada" }), "1"),
+        (&admin, json!({ "model": "plain" }), "2"),
+    ] {
+        body["messages"] = json!([{ "role": "user", "content": "add turns" }]);
+        let request = Request::new("POST".parse()?, paths::OPENAI_CHAT).json(&body)?;
+        let response = client.send(request).await?;
+        let status = response.status().as_u16().to_string();
+        let reply: Value = serde_json::from_slice(&client.bytes(response).await?)?;
+        let content = reply["choices"][0]["message"]["content"].as_str();
+        assert_eq!(content.unwrap_or(&status), expected, "{body}: {reply}");
+    }
+    let params = json!({ "name": "chat", "arguments": { "entity": null } });
+    let request = json!({ "jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": params });
+    let result = call(&admin, "POST", paths::MCP, request).await?;
+    assert!(result.to_string().contains("`entity` must be"), "{result}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn every_error_of_openais_paths_has_the_message_that_its_clients_show() -> Result<()> {
     let (_home, _node, admin) = configured("")?;
     let stranger = with_key(&admin, None)?;

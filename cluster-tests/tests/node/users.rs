@@ -72,9 +72,16 @@ async fn user_reaches_only_the_own_entity_and_its_runs() -> Result<()> {
         let completion = json!({ "model": to, "messages": [{ "role": "user", "content": "" }] });
         assert_eq!(
             ask(&ada, "POST", paths::OPENAI_CHAT, &completion).await?.0,
-            403,
+            if to == "default/chat" { 200 } else { 403 },
             "{to}"
         );
+    }
+    // The token decides the entity, whatever the request says.
+    let turn = json!({ "role": "user", "content": "add turns" });
+    let completion = json!({ "model": "chat", "user": "admin", "messages": [turn] });
+    for (client, turns) in [(&ada, "1"), (&ada, "2"), (&other, "1")] {
+        let (_, reply) = ask(client, "POST", paths::OPENAI_CHAT, &completion).await?;
+        assert_eq!(reply["choices"][0]["message"]["content"], turns, "{reply}");
     }
     for (field, value) in [
         ("conversation", &first["conversation"]),

@@ -112,6 +112,7 @@ pub(crate) async fn translate(call: &Call) -> Answer<Response> {
         body: call.foreign_json().await?,
         agent: [call.text("tenant"), call.text("agent")].map(str::to_owned),
         base_url: base_url(call),
+        user: call.caller.user.as_ref().map(ToString::to_string),
     };
     Ok(agents::respond(call.operation.id, request)
         .ok_or_else(unknown)?

@@ -114,6 +114,11 @@ async fn call_tool(request: &Request, params: &Value) -> Result<Value, Error> {
             Ok(arguments) => arguments,
             Err(failure) => return Ok(failed(&failure.reason)),
         };
+    // The agent's own schema may permit `null`, which would be one entity for all who have no id.
+    let is_id = |id: &Value| id.is_string() || id.is_number();
+    if card.has_entities && !arguments.get(ENTITY).is_some_and(is_id) {
+        return Ok(failed("`entity` must be the id of a user, order or job"));
+    }
     let message = SendMessage {
         idempotency_key: Some(request.idempotency_key()),
         ..message_of(&card, arguments)

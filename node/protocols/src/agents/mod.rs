@@ -45,6 +45,8 @@ pub struct Request {
     pub agent: [String; 2],
     /// Where the client reaches the node, without a final slash.
     pub base_url: String,
+    /// For the token of an end user: the id of their entities.
+    pub user: Option<String>,
 }
 
 impl fmt::Debug for Request {

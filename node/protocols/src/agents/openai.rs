@@ -62,7 +62,9 @@ pub(super) async fn complete(request: Request) -> Response {
 async fn completion(request: &Request) -> Result<Response, Refusal> {
     let body: Value = serde_json::from_slice(&request.body)
         .map_err(|error| Refusal::new(codes::BAD_REQUEST, format!("invalid body: {error}")))?;
-    let message = message_of(&body).map_err(|reason| Refusal::new(codes::BAD_REQUEST, reason))?;
+    let invalid = |reason| Refusal::new(codes::BAD_REQUEST, reason);
+    check(&body).map_err(invalid)?;
+    let message = message_of(receiver(request, &body).await?, &body);
     let message = SendMessage {
         idempotency_key: Some(request.idempotency_key()),
         ..message
@@ -70,7 +72,7 @@ async fn completion(request: &Request) -> Result<Response, Refusal> {
     let head = ResponseHead {
         id: request.api.unique_key(),
         created_s: request.api.now_s(),
-        model: message.to.clone(),
+        model: text(&body, "/model").to_owned(),
     };
     if !is_true(&body, "/stream") {
         let reply = success(request.client().ask(message).await?.answer)?;
@@ -98,15 +100,47 @@ async fn completion(request: &Request) -> Result<Response, Refusal> {
     Ok(response::events(first.chain(rest).boxed()))
 }
 
-/// An entity keeps its own history, so it gets only the last message.
-fn message_of(body: &Value) -> Result<SendMessage, &'static str> {
-    let (to, all) = (text(body, "/model"), items(body, "/messages"));
-    if to.is_empty() {
+/// The address for a request. That of an agent with entities always has an entity: all users would share the agent's own state.
+async fn receiver(request: &Request, body: &Value) -> Result<String, Refusal> {
+    let model = text(body, "/model");
+    let (tenant, agent) = model.split_once('/').unwrap_or(("default", model));
+    if agent.contains('/') {
+        return Ok(model.to_owned());
+    }
+    // SECURITY: a page can put any name into its request.
+    if let Some(user) = &request.user {
+        return Ok(format!("{tenant}/{agent}/{user}"));
+    }
+    // OpenAI has replaced the first by the second. The message is authorized for the entity that they name.
+    let user = ["/user", "/safety_identifier"]
+        .map(|name| text(body, name))
+        .into_iter()
+        .find(|user| !user.is_empty());
+    match (request.client().card(tenant, agent).await, user) {
+        (Ok(card), _) if !card.has_entities => Ok(model.to_owned()),
+        // A key for single entities may not read the card.
+        (Ok(_) | Err(Refusal { status: 403, .. }), Some(user)) => {
+            Ok(format!("{tenant}/{agent}/{user}"))
+        }
+        (Ok(_), None) => Err(Refusal::new(
+            codes::BAD_REQUEST,
+            format!(
+                "agent `{tenant}/{agent}` keeps a state for each user: give the user's id in `user`, or use the model `{tenant}/{agent}/ID`"
+            ),
+        )),
+        (Err(refusal), _) => Err(refusal),
+    }
+}
+
+/// Refuses what an agent cannot follow.
+fn check(body: &Value) -> Result<(), &'static str> {
+    if text(body, "/model").is_empty() {
         return Err("`model` must name an agent: AGENT, TENANT/AGENT or TENANT/AGENT/ID");
     }
-    let Some(last) = all.last().filter(|last| text(last, "/role") == "user") else {
+    let last = items(body, "/messages").last();
+    if last.is_none_or(|last| text(last, "/role") != "user") {
         return Err("`messages` must end with a message of the role `user`");
-    };
+    }
     if field(body, "/n").is_some_and(|count| count != 1) {
         return Err("an agent has one reply: omit `n`");
     }
@@ -123,25 +157,30 @@ fn message_of(body: &Value) -> Result<SendMessage, &'static str> {
     if field(body, "/response_format/type").is_some_and(|kind| kind != "text") {
         return Err("an agent decides the format of its reply: omit `response_format`");
     }
-    let is_entity = to.splitn(3, '/').count() == 3;
-    let messages = if is_entity {
-        std::slice::from_ref(last)
-    } else {
-        all
+    Ok(())
+}
+
+/// An entity keeps its own history, so it gets only the last message.
+fn message_of(to: String, body: &Value) -> SendMessage {
+    let (all, is_entity) = (items(body, "/messages"), to.splitn(3, '/').count() == 3);
+    let messages = match all.last() {
+        Some(last) if is_entity => std::slice::from_ref(last),
+        _ => all,
     };
-    let (content_type, content) = match plain_text(last).filter(|_| messages.len() == 1) {
+    let only = messages.first().filter(|_| messages.len() == 1);
+    let (content_type, content) = match only.and_then(plain_text) {
         Some(text) => ("text/plain", text),
         None => (
             "application/json",
             json!({ "messages": messages }).to_string(),
         ),
     };
-    Ok(SendMessage {
-        to: to.to_owned(),
+    SendMessage {
+        to,
         content: Some(content),
         content_type: Some(content_type.to_owned()),
         ..SendMessage::default()
-    })
+    }
 }
 
 fn plain_text(message: &Value) -> Option<String> {
@@ -241,7 +280,7 @@ mod tests {
             ("acme/chat", &history, whole(&history)),
             ("acme/chat/ada", &image, whole(&image)),
         ] {
-            let message = message_of(&json!({ "model": model, "messages": messages })).unwrap();
+            let message = message_of(model.to_owned(), &json!({ "messages": messages }));
             assert_eq!(
                 message.content_type.unwrap() == "application/json",
                 expected.starts_with('{')
@@ -253,13 +292,13 @@ mod tests {
     #[test]
     fn request_that_an_agent_cannot_follow_is_refused() {
         let valid = json!({ "model": "chat", "messages": [{ "role": "user", "content": "hi" }], "n": 1, "tool_choice": "auto" });
-        assert!(message_of(&valid).is_ok());
+        assert!(check(&valid).is_ok());
         let tools = json!([{ "type": "function", "function": { "name": "price" } }]);
         for unused in [
             json!({ "tools": [] }),
             json!({ "tools": tools, "tool_choice": "none" }),
         ] {
-            assert!(message_of(&with(valid.clone(), unused)).is_ok());
+            assert!(check(&with(valid.clone(), unused)).is_ok());
         }
         for (name, value) in [
             ("model", json!(7)),
@@ -271,7 +310,7 @@ mod tests {
             ("tool_choice", json!("required")),
             ("response_format", json!({ "type": "json_object" })),
         ] {
-            let reason = message_of(&with(valid.clone(), json!({ name: value }))).unwrap_err();
+            let reason = check(&with(valid.clone(), json!({ name: value }))).unwrap_err();
             assert!(reason.contains(&format!("`{name}`")), "{reason}");
         }
     }
