@@ -39,17 +39,19 @@ export class FetchError extends KindError {}
 /** A prompt has no completion. */
 export class ModelError extends KindError {}
 
-/** Causes can form a cycle. */
-const CAUSES_MAX = 8;
-
 /**
- * The error for a cancellation, if it is this one or one of its causes: libraries wrap the errors of `fetch`. By the text,
- * because the error of a blocking call of a tool has no kind.
- * @param {any} error
+ * The error for a cancellation, if it is this one or among its causes: libraries wrap the errors of `fetch`, and
+ * `Promise.any` collects them. By the text, because the error of a blocking call of a tool has no kind.
+ * @param {unknown} error
  */
 export function cancellationIn(error) {
-  for (let depth = 0; depth < CAUSES_MAX && error instanceof Error; depth++, error = error.cause) {
-    if (error instanceof Failed && error.message.startsWith('cancelled: ')) return error;
+  // Causes can form a cycle, and the loop also visits what is added to the set.
+  const found = new Set([error]);
+  for (const one of found) {
+    if (one instanceof Failed && one.message.startsWith('cancelled: ')) return one;
+    if (!(one instanceof Error)) continue;
+    const { cause, errors, error, suppressed } = /** @type {any} */ (one);
+    for (const inner of [cause, error, suppressed, ...(Array.isArray(errors) ? errors : [])]) found.add(inner);
   }
   return undefined;
 }

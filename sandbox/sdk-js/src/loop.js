@@ -6,6 +6,9 @@
 //
 // Timers are kept here, and only the earliest has a sleep of the node. Libraries set a timeout for each request, which
 // rarely fires, and is often longer than a reaction outside a run may sleep.
+//
+// A run is cancelled once, but each of its open tasks fails, and the program may begin to compensate after the first. So
+// every task and timer belongs to a phase, which `beginCompensation` ends. A failure from an ended phase disturbs nothing.
 
 import { CallError, isCancelled } from './errors.js';
 
@@ -14,7 +17,7 @@ const RETRY_MS = 1000;
 
 /**
  * @typedef {import('./host.js').TaskEvent} TaskEvent
- * @typedef {{ dueMs: number, isImmediate: boolean, isDue: boolean, fire: () => void }} Timer
+ * @typedef {{ dueMs: number, isImmediate: boolean, isDue: boolean, phase: number, fire: () => void }} Timer
  */
 
 export class EventLoop {
@@ -26,6 +29,10 @@ export class EventLoop {
    * @type {Error | undefined}
    */
   cancellation;
+  /** How often the program has called `beginCompensation`. */
+  phase = 0;
+  /** The first failure that has reported the run's cancellation. @type {Error | undefined} */
+  #cancelledWith;
   /** Called when the loop gets something new to wait for, or its outcome. */
   onChange = () => {};
   #tasks;
@@ -33,7 +40,7 @@ export class EventLoop {
   #listeners = new Map();
   /** By `dueMs`, and then in the order of their creation. @type {Timer[]} */
   #timers = [];
-  /** `dueMs` is that of the earliest timer. @type {{ id: number, dueMs: number, isRetry: boolean } | undefined} */
+  /** `dueMs` is that of the earliest timer. @type {{ id: number, dueMs: number, isRetry: boolean, phase: number } | undefined} */
   #sleep;
 
   /** @param {import('./host.js').TasksHost} tasks */
@@ -75,7 +82,8 @@ export class EventLoop {
 
   /** @param {number} delayMs @param {() => void} fire @returns {Timer} */
   setTimer(delayMs, fire) {
-    const timer = { dueMs: this.#tasks.nowMs() + delayMs, isImmediate: delayMs === 0, isDue: false, fire };
+    const [dueMs, { phase }] = [this.#tasks.nowMs() + delayMs, this];
+    const timer = { dueMs, isImmediate: delayMs === 0, isDue: false, phase, fire };
     this.#timers.splice(this.#countDue(timer.dueMs), 0, timer);
     this.onChange();
     return timer;
@@ -87,12 +95,34 @@ export class EventLoop {
     if (index >= 0) this.#timers.splice(index, 1);
   }
 
+  /**
+   * A task of this phase has failed because the run is cancelled. The first such failure ends the timers from before it.
+   * @param {Error} error
+   * @param {number} phase
+   */
+  noteCancellation(error, phase) {
+    if (this.#cancelledWith) return;
+    this.#cancelledWith = error;
+    this.#timers = this.#timers.filter((timer) => timer.phase > phase);
+  }
+
+  /** The same for a task whose error the program may never see. @param {Error} error @param {number} phase */
+  refuseRequests(error, phase) {
+    this.noteCancellation(error, phase);
+    if (phase === this.phase) this.cancellation = error;
+  }
+
+  beginCompensation() {
+    this.phase++;
+    this.cancellation = undefined;
+  }
+
   /** Waits for one event, and handles it. Returns `false` if there is nothing to wait for. */
   advance() {
     const timer = this.#timers.at(0);
     if (!timer && this.#listeners.size === 0) {
-      if (!this.cancellation) return false;
-      this.fail(this.cancellation);
+      if (!this.#cancelledWith) return false;
+      this.fail(this.#cancelledWith);
       return true;
     }
     try {
@@ -111,7 +141,8 @@ export class EventLoop {
       this.#tasks.cancel(this.#sleep.id);
       this.#sleep = undefined;
     }
-    const sleep = dueMs === undefined ? undefined : (this.#sleep ??= this.#startSleep(dueMs));
+    if (dueMs !== undefined) this.#sleep ??= { phase: this.phase, ...this.#startSleep(dueMs) };
+    const sleep = this.#sleep;
     const [id, event] = this.#tasks.waitAny([...this.#listeners.keys(), ...(sleep ? [sleep.id] : [])]);
     if (id !== sleep?.id) return this.#listeners.get(id)?.(event);
     this.#sleep = undefined;
@@ -119,8 +150,7 @@ export class EventLoop {
       const error = new CallError(event.val.kind, event.val.reason);
       if (!isCancelled(error)) throw error;
       // A timer cannot fail. The program learns of the cancellation from its calls, or else ends with it.
-      this.cancellation = error;
-      this.#timers = [];
+      if (!this.#cancelledWith) this.refuseRequests(error, sleep.phase);
     } else if (!sleep.isRetry) {
       for (const timer of this.#timers.slice(0, this.#countDue(sleep.dueMs))) timer.isDue = true;
     }

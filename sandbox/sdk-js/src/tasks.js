@@ -13,6 +13,7 @@ import { objectText, resultOf } from './tools.js';
 /** @template T */
 class Task {
   #scope = currentScope();
+  #phase = this.#scope.loop.phase;
   #id;
   #tag;
   #convert;
@@ -52,7 +53,7 @@ class Task {
       if (this.isDone) return resolve(undefined);
       hostOf(this.#scope);
       this.#onDone = () => resolve(undefined);
-      this.#scope.loop.watch(this.#id, (event) => this.#end(event));
+      this.#scope.loop.watch(this.#id, (event) => this.#receive(event));
     }).then(() => this.wait());
     return this.#promise.then(onValue, onError);
   }
@@ -65,6 +66,12 @@ class Task {
   /** @type {Promise<T>['finally']} */
   finally(onEnd) {
     return this.then().finally(onEnd);
+  }
+
+  /** An event of the node. @param {import('./host.js').TaskEvent} event */
+  #receive(event) {
+    noteFailure(this.#scope, event, this.#phase);
+    this.#end(event);
   }
 
   /** @param {import('./host.js').TaskEvent} event */
@@ -80,7 +87,7 @@ class Task {
     const ids = tasks.map((task) => task.#id);
     const [id, event] = host.waitAny([...new Set(ids)]);
     const task = tasks[ids.indexOf(id)];
-    task.#end(event);
+    task.#receive(event);
     return task;
   }
 }
@@ -103,6 +110,7 @@ class PromiseTask extends Task {
 /** The texts of a completion as they arrive. */
 class AsyncStream {
   #scope = currentScope();
+  #phase = this.#scope.loop.phase;
   /** Absent once the stream has ended. @type {number | undefined} */
   #id;
   /** @type {import('../index.js').Completion | undefined} */
@@ -125,8 +133,10 @@ class AsyncStream {
     try {
       for (;;) {
         /** @type {import('./host.js').TaskEvent} */
-        const { tag, val } = await new Promise((resolve) => loop.watch(id, resolve));
+        const event = await new Promise((resolve) => loop.watch(id, resolve));
+        const { tag, val } = event;
         loop.unwatch(id);
+        noteFailure(this.#scope, event, this.#phase);
         if (tag === 'failed') throw failureOf('complete', val);
         if (tag === 'completion') return void (this.#completion = completionOf(val));
         yield /** @type {string} */ (val);
@@ -144,6 +154,11 @@ function start(scope, work) {
   } catch (error) {
     throw error instanceof CallError ? failureOf(work.tag, error) : error;
   }
+}
+
+/** @param {import('./host.js').Scope} scope @param {import('./host.js').TaskEvent} event @param {number} phase */
+function noteFailure({ loop }, { tag, val }, phase) {
+  if (tag === 'failed' && val.kind === 'cancelled') loop.noteCancellation(new CallError(val.kind, val.reason), phase);
 }
 
 /** @param {import('./host.js').Scope} scope */
@@ -212,5 +227,5 @@ export function all(...tasks) {
 export { isCancelled } from './errors.js';
 
 export function beginCompensation() {
-  currentScope().loop.cancellation = undefined;
+  currentScope().loop.beginCompensation();
 }

@@ -44,6 +44,8 @@ class Exchange {
   #queue;
   /** The node's task, while it is open. @type {number | undefined} */
   #id;
+  /** That of the event loop when the request has left. */
+  #phase = 0;
   /** @type {ReadableStreamDefaultController<Uint8Array> | undefined} */
   #stream;
   #abort = () => this.#fail(this.#signal.reason);
@@ -74,13 +76,14 @@ class Exchange {
     const request = {
       method,
       url: url.replace(/#.*/s, ''),
-      // The node decompresses nothing.
+      // With this header the node would not decompress the response.
       headers: [...headers].filter(([name]) => name !== 'accept-encoding'),
       body: this.#body,
       timeoutMs: undefined,
       followRedirects: redirect === 'follow',
     };
     try {
+      this.#phase = loop.phase;
       if (loop.cancellation) throw loop.cancellation;
       this.#id = host.tasks.start({ tag: 'fetch-stream', val: request });
       loop.watch(this.#id, (event) => this.#receive(event));
@@ -117,7 +120,7 @@ class Exchange {
 
   /** @param {any} cause */
   #failWith(cause) {
-    if (isCancelled(cause)) this.#scope.loop.cancellation = cause;
+    if (isCancelled(cause)) this.#scope.loop.refuseRequests(cause, this.#phase);
     this.#fail(Object.assign(this.#head.failure, { cause }));
   }
 

@@ -67,16 +67,17 @@ def cause_of(error: BaseException) -> BaseException | None:
     return error.exceptions[0] if isinstance(error, BaseExceptionGroup) else error.__cause__
 
 
-def cancellation_in(error: BaseException | None) -> Failed | None:
-    """The error for a cancellation, if it is this one or one of its causes: libraries wrap the errors of requests."""
-    for _ in range(_CAUSES_MAX):
-        # By the text, because the error of a blocking call of a tool has no kind.
-        if type(error).__name__ == "CancelledError" and str(error).startswith("cancelled: "):
-            return CallError("cancelled", str(error).removeprefix("cancelled: "))
-        if isinstance(error, Failed) and str(error).startswith("cancelled: "):
-            return error
-        error = error and cause_of(error)
-    return None
+def cancellation_in(error: BaseException | None, depth: int = _CAUSES_MAX) -> Failed | None:
+    """The error for a cancellation, if it is this one or among its causes: libraries wrap the errors of requests."""
+    if error is None or depth == 0:
+        return None
+    # By the text, because the error of a blocking call of a tool has no kind.
+    if type(error).__name__ == "CancelledError" and str(error).startswith("cancelled: "):
+        return CallError("cancelled", str(error).removeprefix("cancelled: "))
+    if isinstance(error, Failed) and str(error).startswith("cancelled: "):
+        return error
+    causes = error.exceptions if isinstance(error, BaseExceptionGroup) else (error.__cause__,)
+    return next(filter(None, (cancellation_in(cause, depth - 1) for cause in causes)), None)
 
 
 class FetchError(_KindError):

@@ -9,7 +9,7 @@ import asyncio
 import heapq
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
 from .errors import CallError, cancellation_in
@@ -30,6 +30,7 @@ class _Sleep:
     due_ms: int
     """Of the earliest timer."""
     is_retry: bool
+    phase: int = field(default_factory=lambda: current_scope().phase)
 
 
 class EventLoop(asyncio.BaseEventLoop):
@@ -44,6 +45,8 @@ class EventLoop(asyncio.BaseEventLoop):
         self._main: asyncio.Future[Any] | None = None
         self._sleep: _Sleep | None = None
         self._busy_steps = 0
+        self._phases: dict[int, int] = {}
+        """By the `id` of each timer that was set after `begin_compensation`, until the run's cancellation."""
 
     def time(self) -> float:
         """The wall clock. A run can wake on another machine, where a monotonic clock means nothing."""
@@ -51,10 +54,20 @@ class EventLoop(asyncio.BaseEventLoop):
 
     def run_until_complete(self, future: Any) -> Any:
         self._main = asyncio.ensure_future(future, loop=self)
+        current_scope().end_timers = self._end_timers
         try:
             return super().run_until_complete(self._main)
         finally:
             self._end_sleep()
+
+    def call_at(self, *values: Any, **options: Any) -> asyncio.TimerHandle:
+        timer, scope = super().call_at(*values, **options), current_scope()
+        if scope.phase and not scope.cancelled_with:
+            self._phases[id(timer)] = scope.phase
+        return timer
+
+    def _end_timers(self, phase: int) -> None:
+        self._scheduled[:] = sorted(timer for timer in self._scheduled if self._phases.get(id(timer), 0) > phase)
 
     def run_in_executor(self, executor: Any, func: Callable[..., T], *args: Any) -> asyncio.Future[T]:  # type: ignore[override]
         """Calls the function at once, because a program has no threads."""
@@ -89,7 +102,7 @@ class EventLoop(asyncio.BaseEventLoop):
         if due_ms is not None:
             self._sleep = self._sleep or self._start_sleep(due_ms)
         elif not scope.listeners:
-            if scope.cancellation and self._main and self._main.cancel(str(scope.cancellation)):
+            if scope.cancelled_with and self._main and self._main.cancel(str(scope.cancelled_with)):
                 return
             raise RuntimeError("the reaction waits for a future that nothing can complete")
         self._receive()
@@ -115,8 +128,9 @@ class EventLoop(asyncio.BaseEventLoop):
             if not cancellation_in(error):
                 raise error
             # A timer cannot fail. The program learns of the cancellation from its calls, or else as `CancelledError`.
-            scope.cancellation = error
-            self._scheduled.clear()
+            if not scope.cancelled_with:
+                scope.refuse_requests(error, sleep.phase)
+            return
         while not sleep.is_retry and self._scheduled and _due_ms(self._scheduled[0]) <= sleep.due_ms:
             self._ready.append(heapq.heappop(self._scheduled))
 

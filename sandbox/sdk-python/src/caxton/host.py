@@ -138,6 +138,26 @@ class Scope:
     cancellation: "CallError | None" = None
     """Set when the run's cancellation has reached a library's request or a timer. Further requests of libraries fail
     with it, because libraries repeat failed requests, and the node would make those as a compensation."""
+    phase: int = 0
+    """How often the program has called `begin_compensation`. A run is cancelled once, but each of its open tasks fails,
+    and the program may begin to compensate after the first. A failure from an earlier phase disturbs nothing."""
+    cancelled_with: "CallError | None" = None
+    """The first failure that has reported the run's cancellation."""
+    end_timers: Callable[[int], None] | None = None
+    """Drops the timers of the running event loop, up to a phase."""
+
+    def note_cancellation(self, error: "CallError", phase: int) -> None:
+        """A task of this phase has failed because the run is cancelled. The first one ends the timers from before."""
+        if self.cancelled_with is None:
+            self.cancelled_with = error
+            if self.end_timers:
+                self.end_timers(phase)
+
+    def refuse_requests(self, error: "CallError", phase: int) -> None:
+        """The same for a task whose error the program may never see."""
+        self.note_cancellation(error, phase)
+        if phase == self.phase:
+            self.cancellation = error
 
 
 _scopes: list[Scope] = []

@@ -37,6 +37,7 @@ class Task(Generic[T_co]):
 
     def __init__(self, work: Work, error_of: Callable[[str, str], Error] = CallError) -> None:
         self._scope = current_scope()
+        self._phase = self._scope.phase
         self._error_of = error_of
         self._error: Error | None = None
         self._is_done = False
@@ -64,7 +65,7 @@ class Task(Generic[T_co]):
             self._host()
             waiter = asyncio.get_running_loop().create_future()
             self._waiters.append(waiter)
-            self._scope.listeners[self._id] = self._end
+            self._scope.listeners[self._id] = self._receive
             try:
                 yield from waiter
             finally:
@@ -82,6 +83,12 @@ class Task(Generic[T_co]):
         if self._scope.is_over or self._scope is not current_scope():
             raise RuntimeError("the task belongs to another reaction")
         return self._scope.host.tasks
+
+    def _receive(self, event: Event) -> None:
+        """An event of the node."""
+        if event[0] == "failed" and event[1][0] == "cancelled":
+            self._scope.note_cancellation(CallError(*event[1]), self._phase)
+        self._end(event)
 
     def _end(self, event: Event) -> None:
         case, value = event
@@ -115,7 +122,7 @@ class AsyncStream:
                 if event[0] == "text":
                     yield event[1]
                 else:
-                    task._end(event)
+                    task._receive(event)
             self.completion = _checked(task)._value
         finally:
             task.cancel()
@@ -240,7 +247,9 @@ def is_cancelled(error: BaseException) -> bool:
 def begin_compensation() -> None:
     """Lets HTTP libraries make requests again after one has failed as `cancelled`. Until then each fails, so that a
     library's retry does not continue the run. The SDK's own calls are made without this."""
-    current_scope().cancellation = None
+    scope = current_scope()
+    scope.phase += 1
+    scope.cancellation = None
 
 
 def _successes(tasks: tuple[Task[T], ...]) -> Iterator[Task[T]]:
@@ -254,7 +263,7 @@ def _successes(tasks: tuple[Task[T], ...]) -> Iterator[Task[T]]:
     while waiting:
         task_id, event = host.wait_any(list(waiting))
         task = waiting.pop(task_id)
-        task._end(event)
+        task._receive(event)
         yield _checked(task)
 
 

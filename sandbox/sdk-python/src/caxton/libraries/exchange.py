@@ -25,6 +25,7 @@ class Exchange:
         self, method: str, url: str, headers: Iterable[tuple[str, str]], body: bytes, timeout: float | None
     ) -> None:
         self._scope = current_scope()
+        self._phase = self._scope.phase
         if cancellation := self._scope.cancellation:
             raise FetchError(cancellation.kind, cancellation.reason)
         kept = [(name, value) for name, value in headers if name.lower() not in _DROPPED]
@@ -81,7 +82,7 @@ class Exchange:
     def _failure(self, kind: str, reason: str) -> FetchError:
         error = FetchError(kind, reason)
         if cancellation_in(error):
-            self._scope.cancellation = CallError(kind, reason)
+            self._scope.refuse_requests(CallError(kind, reason), self._phase)
         return error
 
 
