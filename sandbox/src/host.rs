@@ -45,6 +45,8 @@ pub enum ProgramClock {
     Wall,
     /// Since the start of the instance.
     Monotonic,
+    /// The next reading of [`Self::Monotonic`] that an earlier attempt has had, or 0. Programs do not see it.
+    MonotonicAhead,
 }
 
 /// The most bytes of one call of [`Host::random`]: they take 0.4 ms.

@@ -14,6 +14,7 @@ use super::{
     entity::take_deletion,
     journal::Journal,
     release::{Reacted, not_durable, refused_message},
+    run::Role,
     run_end::Ending,
     subscriptions,
 };
@@ -26,6 +27,7 @@ use crate::{
         Acceptance, CallFailure, DeadLetter, LedgerError, Mark, ProgramFailure, Reaction,
         RefusedMessage, Settlement, Usage,
     },
+    runs::promises::Arrivals,
     timers::TimerChanges,
 };
 
@@ -212,6 +214,13 @@ impl AgentState {
             counted.remove(sequence, &job.envelope);
         }
         let journal = Journal(self.arguments.port.own_keys());
+        // Also if it does not exist yet: an early value of a promise can be committed until this is.
+        if let Mark::Done(id) = mark
+            && job.envelope.starts_run()
+            && (self.attempted.is_some() || self.journal_limit(job, Role::Current).is_some())
+        {
+            writes.insert(Arrivals::key(*id), None);
+        }
         match mark {
             Mark::Done(id) if self.has_journal && job.attempts > 0 => {
                 journal.forget_failed(*id, writes)?

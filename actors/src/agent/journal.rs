@@ -24,7 +24,7 @@ use self::rows::Rows;
 pub use self::{
     core::{CallRequest, StoredResult, WaitResult},
     run::{Halted, Run},
-    tasks::OpenTask,
+    tasks::{OpenTask, TaskKind},
 };
 use crate::{
     envelope::{Envelope, Spending},

@@ -36,7 +36,7 @@ pub(crate) use core::Job;
 pub use core::RetryPolicy;
 pub use entity::DELETE_ENTITY_CONTENT_TYPE;
 pub(crate) use idle::Idle;
-pub use journal::{CallRequest, Halted, OpenTask, Run, StoredResult, WaitResult};
+pub use journal::{CallRequest, Halted, OpenTask, Run, StoredResult, TaskKind, WaitResult};
 pub(crate) use journal::{awaits_reply, journal_prefix, steps_of};
 pub(crate) use message::AgentMessage;
 pub(crate) use query::Queries;

@@ -268,11 +268,15 @@ impl AgentState {
         job.attempts <= u32::from(is_woken && self.core.is_watched(&job.envelope))
     }
 
-    /// Whether this is the message of a timer that was cancelled after it had fired, or deleted with its entity.
+    /// Whether this is the message of a timer that was cancelled after it had fired, or deleted with its entity. A run that
+    /// has made a call goes on: only its own cancellation lets it compensate.
     fn is_cancelled(&self, job: &Job) -> Result<bool, LedgerError> {
         let Some(name) = job.envelope.timer() else {
             return Ok(false);
         };
+        if self.has_calls(job)? {
+            return Ok(false);
+        }
         let port = &self.arguments.port;
         // The timer of a replayed dead letter has ended too.
         let may_be_deleted = port.entity.is_some() && job.attempts == 0;

@@ -117,6 +117,13 @@ impl Awaiting {
         self.calls().first().map(|call| call.from.clone())
     }
 
+    /// All agents whose replies are awaited.
+    pub(crate) fn receivers(&self) -> Vec<Principal> {
+        let calls = self.calls();
+        let open = calls.iter().filter(|call| call.reply.is_none());
+        open.map(|call| call.from.clone()).collect()
+    }
+
     /// Whether this is the awaited reply.
     pub(crate) fn expects(&self, answer: &Envelope) -> bool {
         is_reply(answer)

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     SignalError,
-    signals::{Promise, promise_key},
+    promises::{Arrivals, Promise, promise_key},
 };
 use crate::{
     own_keys::{OwnKeys, RUNS, Writes, encoded},
@@ -32,6 +32,10 @@ pub(crate) fn keep(
     writes: &mut Writes,
 ) -> Result<(), LedgerError> {
     let (prefix, mut all) = (promise_key(run, trace, ""), Vec::new());
+    let arrivals = match Arrivals::load(keys, run) {
+        Err(LedgerError::Unreadable(_)) => Arrivals::default(),
+        read => read?,
+    };
     for stored in keys.list(&prefix, usize::MAX)? {
         let promise = match keys.get::<Promise>(&stored) {
             // A run with a damaged journal can still be cancelled.
@@ -39,10 +43,12 @@ pub(crate) fn keep(
             read => read?,
         };
         all.extend(promise.and_then(|promise| {
+            let name = stored.strip_prefix(&prefix)?;
+            let value = promise.value.as_ref().map(|value| &value.0[..]);
             Some(Resolved {
-                name: stored.strip_prefix(&prefix)?.to_owned(),
+                name: name.to_owned(),
                 secret: Digest::of(&promise.secret),
-                value: Digest::of(&promise.value?.0),
+                value: Digest::of(value.or(arrivals.early(name))?),
             })
         }));
     }

@@ -336,6 +336,7 @@ impl Gateway {
             return Ok(None);
         };
         record.cancellation = Cancellation::load(keys, id)?;
+        let record = self.with_awaited_replies(record);
         Ok(self
             .unit_of(home, &record.receiver, owner)
             .map(|unit| FoundRun {
@@ -343,6 +344,17 @@ impl Gateway {
                 unit,
                 owner,
             }))
+    }
+
+    /// Only the record of a run that has left memory has its waits.
+    fn with_awaited_replies(&self, mut record: RunRecord) -> RunRecord {
+        if record.state == RunState::Running
+            && let Some(port) = self.routes().actor(&record.receiver)
+        {
+            let receivers = port.awaiting.receivers().into_iter();
+            record.waits_for = receivers.map(|from| format!("reply of {from}")).collect();
+        }
+        record
     }
 
     /// A page of the wanted runs. Queued ones are not listed.
@@ -363,7 +375,8 @@ impl Gateway {
             let (Ok(id), Ok(state)) = (id.parse(), state.parse()) else {
                 return Ok(None);
             };
-            Ok(RunRecord::load(keys, id)?.map(|record| RunRecord { state, ..record }))
+            Ok(RunRecord::load(keys, id)?
+                .map(|record| self.with_awaited_replies(RunRecord { state, ..record })))
         })
     }
 

@@ -6,22 +6,20 @@
 
 use std::sync::Arc;
 
-use caxton_capabilities::{Address, Digest, MessageId, Principal, TraceId, hex};
+use caxton_capabilities::{Digest, MessageId, Principal, TraceId};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::{Approval, ApprovalState, Decision, FoundRun, resolved::check_repeated};
+use super::{Approval, ApprovalState, Decision, FoundRun};
 use crate::{
-    agent::{AgentMessage, journal_prefix, may_keep},
+    agent::{AgentMessage, journal_prefix},
     envelope::Envelope,
     gateway::{AgentPort, Gateway},
-    own_keys::{Bytes, OwnKeys, RUNS, Writes, decoded, encoded},
+    own_keys::{OwnKeys, RUNS, Writes, decoded, encoded},
     ports::{EntityEvent, EntityRef, LedgerError, Mark, Settlement, unix_ms},
 };
 
 /// The kind of the failures of a cancelled run and of its calls.
 pub const CANCELLED: &str = "cancelled";
-/// The size of a promise's value: that of a message by default.
-pub const PROMISE_BYTES_MAX: usize = 256 << 10;
 
 /// A request to cancel a run.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -55,80 +53,19 @@ impl Cancellation {
     }
 }
 
-/// The stored state of a promise.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct Promise {
-    /// Of the node that has created it. Later attempts must repeat the requests that contain its URL.
-    pub(crate) url_prefix: String,
-    pub(crate) secret: [u8; 16],
-    pub(crate) value: Option<Bytes>,
-}
-
-/// The last segment of a promise's URL, which is a credential.
-#[derive(Clone, PartialEq, Eq)]
-pub struct PromiseToken {
-    /// The agent or entity, by which its node is found.
-    pub agent: Address,
-    /// The run.
-    pub run: MessageId,
-    /// The name of the promise.
-    pub name: String,
-    /// Random bytes.
-    pub secret: [u8; 16],
-}
-
-impl std::fmt::Debug for PromiseToken {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("PromiseToken(..)")
-    }
-}
-
-impl PromiseToken {
-    /// Its text.
-    #[must_use]
-    pub fn encode(&self) -> String {
-        format!(
-            "{}.{}.{}",
-            self.run,
-            self.name,
-            hex::hex(&[&self.secret, self.agent.to_string().as_bytes()].concat())
-        )
-    }
-
-    /// Reads that text.
-    #[must_use]
-    pub fn parse(text: &str) -> Option<Self> {
-        let mut fields = text.splitn(3, '.');
-        let (run, name) = (fields.next()?.parse().ok()?, fields.next()?.to_owned());
-        let pairs = fields
-            .next()?
-            .as_bytes()
-            .chunks(2)
-            .map(|pair| hex::unhex::<1>(str::from_utf8(pair).ok()?));
-        let bytes = pairs.collect::<Option<Vec<_>>>()?.into_flattened();
-        let (secret, agent) = bytes.split_first_chunk()?;
-        Some(Self {
-            agent: Address::parse_actor(str::from_utf8(agent).ok()?).ok()?,
-            run,
-            name,
-            secret: *secret,
-        })
-    }
-}
-
 /// A signal was not stored.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum SignalError {
     /// The run's message is settled.
     #[error("the run has ended")]
     Ended,
-    /// Also for a wrong secret.
-    #[error("the run has not started such a promise")]
+    /// The secret is wrong, or no promise can have this name.
+    #[error("the run has no such promise")]
     UnknownPromise,
     /// A repetition with the same value is no error.
     #[error("the promise is resolved with another value")]
     Resolved,
-    /// The value exceeds [`PROMISE_BYTES_MAX`], or a storage quota.
+    /// The value exceeds [`PROMISE_BYTES_MAX`](super::PROMISE_BYTES_MAX), or a storage quota.
     #[error("{0}")]
     TooLarge(String),
     /// The step does not exist, or was not held.
@@ -143,10 +80,6 @@ pub enum SignalError {
     /// The ledger has failed, or the agent is moving.
     #[error(transparent)]
     Ledger(#[from] LedgerError),
-}
-
-pub(crate) fn promise_key(run: MessageId, trace: TraceId, name: &str) -> String {
-    format!("{}promise/{trace}/{name}", journal_prefix(run))
 }
 
 fn approval_prefix(run: MessageId, trace: TraceId) -> String {
@@ -180,7 +113,7 @@ impl AgentPort {
 
 impl Gateway {
     /// Commits what `change` writes after it has read the key. It is called again if another signal was faster.
-    async fn signal<T: DeserializeOwned, R>(
+    pub(super) async fn signal<T: DeserializeOwned, R>(
         &self,
         run: &FoundRun,
         key: &str,
@@ -299,31 +232,6 @@ impl Gateway {
         }
     }
 
-    /// Resolves a promise. It can be repeated, also after the end of the run. Without the `secret` of its URL, the caller MUST have authorized this.
-    ///
-    /// # Errors
-    /// See [`SignalError`].
-    pub async fn resolve_promise(
-        &self,
-        run: &FoundRun,
-        name: &str,
-        secret: Option<[u8; 16]>,
-        value: &[u8],
-    ) -> Result<(), SignalError> {
-        let key = promise_key(run.record.id, run.record.trace, name);
-        let stored = self.signal(run, &key, |promise, writes| {
-            writes.insert(key.clone(), encoded(&resolved(promise, secret, value)?));
-            may_keep(self, &run.record.receiver.tenant, writes)
-                .map_err(|fault| SignalError::TooLarge(fault.reason))
-        });
-        match stored.await {
-            Err(SignalError::Ended) => {
-                check_repeated(run.keys(), run.record.id, name, secret, value)
-            }
-            stored => stored,
-        }
-    }
-
     /// Stores a decision about the held call with this digest. The caller MUST have authorized it.
     ///
     /// # Errors
@@ -360,55 +268,4 @@ impl Gateway {
         self.audit_committed(event);
         Ok(approval)
     }
-}
-
-impl FoundRun {
-    /// The checks of [`Gateway::resolve_promise`], without its effect.
-    ///
-    /// # Errors
-    /// See [`SignalError`].
-    pub fn check_promise(
-        &self,
-        name: &str,
-        secret: Option<[u8; 16]>,
-        value: &[u8],
-    ) -> Result<(), SignalError> {
-        let (keys, run) = (self.keys(), self.record.id);
-        let repeated = || check_repeated(keys, run, name, secret, value);
-        if self.record.state.has_ended() {
-            return repeated();
-        }
-        match keys.get(&promise_key(run, self.record.trace, name))? {
-            // It may have ended since it was found.
-            None => repeated().map_err(|error| match error {
-                SignalError::Ended => SignalError::UnknownPromise,
-                other => other,
-            }),
-            promise => resolved(promise, secret, value).map(drop),
-        }
-    }
-}
-
-fn resolved(
-    promise: Option<Promise>,
-    secret: Option<[u8; 16]>,
-    value: &[u8],
-) -> Result<Promise, SignalError> {
-    // SECURITY: the time to compare digests reveals nothing about the secret.
-    let promise = promise.filter(|promise| {
-        secret.is_none_or(|secret| Digest::of(&secret) == Digest::of(&promise.secret))
-    });
-    let promise = promise.ok_or(SignalError::UnknownPromise)?;
-    if value.len() > PROMISE_BYTES_MAX {
-        return Err(SignalError::TooLarge(format!(
-            "the value of a promise has at most {PROMISE_BYTES_MAX} bytes"
-        )));
-    }
-    if promise.value.as_ref().is_some_and(|first| first.0 != value) {
-        return Err(SignalError::Resolved);
-    }
-    Ok(Promise {
-        value: Some(Bytes(value.to_vec())),
-        ..promise
-    })
 }

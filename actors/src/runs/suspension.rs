@@ -5,7 +5,7 @@
 use caxton_capabilities::MessageId;
 use serde::{Deserialize, Serialize};
 
-use super::{Cancellation, signals::Promise};
+use super::{Cancellation, promises::value_of};
 use crate::{
     agent::awaits_reply,
     envelope::Envelope,
@@ -104,9 +104,10 @@ impl Suspension {
         }
         for condition in &self.conditions {
             let is_met = match condition {
-                WakeCondition::Resolved(key) => keys
-                    .get::<Promise>(key)?
-                    .is_none_or(|promise| promise.value.is_some()),
+                WakeCondition::Resolved(key) => {
+                    keys.ledger.kv_get(keys.agent, key)?.is_none()
+                        || value_of(keys, self.run, key)?.is_some()
+                }
                 WakeCondition::Decided(key) => keys.ledger.kv_get(keys.agent, key)?.is_none(),
                 WakeCondition::Replied(call) => !awaits_reply(keys, call)?,
             };

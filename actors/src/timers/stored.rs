@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     own_keys::{OwnKeys, Writes, encoded},
     ports::{Ledger, LedgerError},
+    runs::RunRecord,
 };
 
 /// Longest name of a timer, so that its label has at most 128 bytes.
@@ -145,6 +146,18 @@ impl<'a> StoredTimers<'a> {
     pub fn contains(&self, name: &str, handled: Option<MessageId>) -> Result<bool, LedgerError> {
         let timer = self.timer(name)?;
         Ok(timer.is_some_and(|timer| timer.message.is_none() || timer.message != handled))
+    }
+
+    /// The run that a timer has begun, if it has made a call and has not ended.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    pub fn open_run(&self, name: &str) -> Result<Option<MessageId>, LedgerError> {
+        let Some(message) = self.timer(name)?.and_then(|timer| timer.message) else {
+            return Ok(None);
+        };
+        let record = RunRecord::load(self.0, message)?;
+        Ok(record.filter(|run| !run.state.has_ended()).map(|_| message))
     }
 
     /// Names that start with `prefix`, after `after`, at most `limit`, each with its time in milliseconds since the Unix epoch.

@@ -86,7 +86,7 @@ async fn sleep(run: &Arc<Run>, due_ms: u64) {
     let task = run.open_task(awaited[0]);
     tokio::select! {
         biased;
-        _ = task.cancelled() => run.begin_compensation(),
+        _ = task.cancelled(&caxton_actors::agent::TaskKind::Call) => run.begin_compensation(),
         () = task.sleep(due_ms) => {}
         _ = run.suspend_when_idle(&awaited) => {}
     }

@@ -90,7 +90,13 @@ pub(crate) async fn cancel_timer(call: &Call) -> Answer<Plan<'_>> {
     let unknown = Failure::not_found(format!("unknown {timer}{hint}")).reason(Reason::UnknownTimer);
     let effect = DryRun::new(format!("cancels {timer} of {}", described(&address)));
     let Storage { ledger, id, .. } = Storage::of(node, &address).await?;
-    let exists = StoredTimers::of(&ledger, id).contains(&name, None)?;
+    let timers = StoredTimers::of(&ledger, id);
+    if let Some(run) = timers.open_run(&name)? {
+        let detail = format!("{timer} has fired, and its run {run} has begun");
+        return Err(Failure::new(codes::CONFLICT, detail)
+            .remedy("cancel the run with `caxton run cancel`, which lets it compensate"));
+    }
+    let exists = timers.contains(&name, None)?;
     let preview = ready(
         exists
             .then_some(Json(effect))

@@ -153,6 +153,7 @@ impl Host for AgentHost {
         self.run.as_ref().map_or(now_ns, |run| match clock {
             ProgramClock::Wall => run.wall_clock(now_ns),
             ProgramClock::Monotonic => run.monotonic_clock(now_ns),
+            ProgramClock::MonotonicAhead => run.next_monotonic_clock(),
         })
     }
 

@@ -170,10 +170,13 @@ impl State {
 
     /// Returns a time that is not before `until`. Ends the reaction when its `wall` is used up.
     async fn sleep_until(&mut self, until: u64) -> Result<u64> {
-        let (pause, left) = (
-            Duration::from_nanos(until.saturating_sub(self.monotonic())),
-            self.wall_left(),
-        );
+        let pause = Duration::from_nanos(until.saturating_sub(self.monotonic()));
+        // A run that catches up has had this sleep. The clock is coarse, so its reading can be one step short.
+        let ahead = self.read_clock(ProgramClock::MonotonicAhead, Duration::ZERO);
+        if ahead > 0 && ahead.saturating_add(precision()) >= until {
+            return Ok(self.monotonic().max(until));
+        }
+        let left = self.wall_left();
         self.slept += pause.min(left);
         tokio::time::sleep(pause.min(left)).await;
         if pause > left {

@@ -155,7 +155,7 @@ wire_enum!(Call {
     14 EndExternal(call), 15 Time(clock, now_ns), 16 Random(length), 17 BeginTask(task), 18 PromiseUrl(name),
 });
 wire_enum!(Task { 0 Ask(request), 1 Sleep(due), 2 Promise(name), });
-wire_enum!(ProgramClock { 0 Wall, 1 Monotonic, });
+wire_enum!(ProgramClock { 0 Wall, 1 Monotonic, 2 MonotonicAhead, });
 wire_enum!(ExternalCall {
     0 Fetch(request), 1 FetchStream(request), 2 Complete(prompt, options), 3 CompleteStream(prompt, options),
     4 Tool(name, arguments), 5 ListTools, 6 Secret(name), 7 Part(content_type, content), 8 Embed(model, texts, dimensions),

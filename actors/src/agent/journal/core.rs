@@ -127,6 +127,9 @@ pub(super) struct Core {
     /// Rewound readings, each followed by its call, which new inputs have not replaced yet.
     rewound: VecDeque<Input>,
     results: HashMap<u32, StoredResult>,
+    /// The times of their commits, and that of the last commit.
+    stored_ms: HashMap<u32, u64>,
+    committed_ms: u64,
     /// Successful calls whose inputs were rewound, with the digests of their requests.
     unclaimed: Vec<(u32, [u8; 32])>,
     next_call: u32,
@@ -200,7 +203,10 @@ impl Core {
                 self.may_diverge = false;
                 self.inputs.push_back(input);
             }
-            Entry::Result(call, result) => drop(self.results.insert(call, result)),
+            Entry::Result(call, result) => {
+                self.results.insert(call, result);
+                self.stored_ms.insert(call, self.committed_ms);
+            }
             Entry::Rewound { kept, retried } => {
                 retried
                     .iter()
@@ -208,7 +214,7 @@ impl Core {
                 self.truncate(kept);
             }
             Entry::Failed { may_diverge } => self.may_diverge |= may_diverge,
-            Entry::Committed(_) => {}
+            Entry::Committed(ms) => self.committed_ms = ms,
         }
     }
 
@@ -297,6 +303,23 @@ impl Core {
         let value = take_reading(&mut self.rewound, source).unwrap_or(current);
         self.append(Entry::Input(Input::Reading(source, value.clone())), true)?;
         Ok(value)
+    }
+
+    /// The stored reading that [`Self::read`] would return.
+    pub(super) fn next_reading(&self, source: Source) -> Option<&Bytes> {
+        let inputs = if self.inputs.is_empty() {
+            &self.rewound
+        } else {
+            &self.inputs
+        };
+        match inputs.get(position_of_reading(inputs, source)?)? {
+            Input::Reading(_, value) => Some(value),
+            Input::Begun(..) | Input::Ready(_) => None,
+        }
+    }
+
+    pub(super) fn stored_ms(&self, call: u32) -> u64 {
+        self.stored_ms.get(&call).copied().unwrap_or(0)
     }
 
     /// Takes the next input that is not a reading, which `expected` must accept. `None` if the attempt is past all of them.
@@ -455,14 +478,16 @@ impl Core {
     }
 }
 
-/// Takes the first reading of `source` that precedes all other kinds of input.
-fn take_reading(inputs: &mut VecDeque<Input>, source: Source) -> Option<Bytes> {
+/// The first reading of `source` that precedes all other kinds of input.
+fn position_of_reading(inputs: &VecDeque<Input>, source: Source) -> Option<usize> {
     let mut readings = inputs
         .iter()
         .take_while(|input| matches!(input, Input::Reading(..)));
-    let position = readings
-        .position(|input| matches!(input, Input::Reading(stored, _) if *stored == source))?;
-    match inputs.remove(position)? {
+    readings.position(|input| matches!(input, Input::Reading(stored, _) if *stored == source))
+}
+
+fn take_reading(inputs: &mut VecDeque<Input>, source: Source) -> Option<Bytes> {
+    match inputs.remove(position_of_reading(inputs, source)?)? {
         Input::Reading(_, value) => Some(value),
         Input::Begun(..) | Input::Ready(_) => None,
     }

@@ -137,7 +137,7 @@ impl Run {
         } else {
             0
         };
-        Ok(Arc::new(Self {
+        let run = Arc::new(Self {
             gateway: gateway.clone(),
             port: Arc::clone(port),
             handled: Arc::clone(handled),
@@ -163,7 +163,11 @@ impl Run {
                 random: None,
             }),
             halted: CancellationToken::new(),
-        }))
+        });
+        if earlier_state == Some(RunState::Running) {
+            run.note_waiting_replies().map_err(not_stored)?;
+        }
+        Ok(run)
     }
 
     pub(in crate::agent) fn record(&self) -> RunRecord {
@@ -246,7 +250,21 @@ impl Run {
         read_ns
     }
 
-    /// The same for the agents that offer a service.
+    /// The next reading of that clock in the journal, or 0. It shows that an earlier attempt has finished a sleep.
+    #[must_use]
+    pub fn next_monotonic_clock(&self) -> u64 {
+        let state = self.state();
+        let stored = state.core.next_reading(Source::MonotonicClock);
+        stored.map_or(0, |bytes| postcard::from_bytes(&bytes.0).unwrap_or(0))
+    }
+
+    /// When an earlier attempt has stored the result of a call, in milliseconds since the Unix epoch.
+    #[must_use]
+    pub fn stored_ms(&self, call: u32) -> u64 {
+        self.state().core.stored_ms(call)
+    }
+
+    /// The agents that offer a service, as the program receives them.
     pub fn found(&self, current: Vec<String>) -> Vec<String> {
         self.read(Source::Directory, current)
     }

@@ -2,7 +2,10 @@
 //! the run leaves memory.
 //!
 //! Decision: a cancellation is the result of each open task. So the journal repeats it like any other result.
+//!
+//! `open` has the waits of one task, and `end_time` finds when a task has ended while its run was away.
 
+mod end_time;
 mod open;
 
 use std::{
@@ -19,7 +22,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-pub use self::open::OpenTask;
+pub use self::{end_time::TaskKind, open::OpenTask};
 use super::{Halted, Run, StoredResult, run::not_stored};
 use crate::{
     agent::run_end::REPLY_BY_PASSED,
@@ -28,7 +31,7 @@ use crate::{
     ports::{LedgerError, Mark, ProgramFailure, unix_ms},
     runs::{
         Approval, ApprovalState, CANCELLED, Cancellation, FoundRun, PromiseToken, SignalError,
-        signals::{Promise, promise_key},
+        promises::{Promise, promise_key},
         suspension::{Suspension, WakeCondition},
     },
 };
@@ -91,6 +94,8 @@ struct State {
     /// Calls of agents whose writes may not be committed.
     unsettled_requests: usize,
     promise_urls: HashMap<String, String>,
+    /// When the replies were sent that the mailbox had at the start of the attempt, by the names of their calls.
+    waiting_replies: HashMap<String, u64>,
     cancellation: Option<Cancellation>,
     is_compensating: bool,
     suspension: Option<(Suspension, Vec<String>)>,
@@ -169,7 +174,9 @@ impl Tasks {
 }
 
 impl Run {
-    fn now_ms(&self) -> u64 {
+    /// The wall clock of the node, in milliseconds since the Unix epoch.
+    #[must_use]
+    pub fn now_ms(&self) -> u64 {
         unix_ms(self.gateway.now())
     }
 

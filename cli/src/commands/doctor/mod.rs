@@ -1,6 +1,7 @@
 //! `caxton doctor`: diagnoses problems, from the context to the disks of all members, and suggests fixes.
 
 mod cluster;
+mod deadlocks;
 mod local;
 mod remote;
 

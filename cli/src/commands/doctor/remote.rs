@@ -70,6 +70,7 @@ pub(super) async fn checks(app: &App) -> Vec<Check> {
                 checks.extend(protection(node.development, &checks));
                 let of_cluster = cluster::checks(&client, &node.name, &checks).await;
                 checks.extend(of_cluster);
+                checks.push(super::deadlocks::check(&client).await);
             }
             checks
         }

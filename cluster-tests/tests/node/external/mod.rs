@@ -14,6 +14,7 @@ mod keys;
 mod libraries;
 mod models;
 mod names;
+mod order;
 mod permits;
 mod receipts;
 mod retries;

@@ -231,7 +231,7 @@ fn agents() -> Vec<Operation> {
             .status(204, "The timer was cancelled")
             .status(
                 409,
-                "The agent has been handling one message for ten seconds",
+                "The timer has begun a run, or the agent has been handling one message for ten seconds",
             ),
         delete("cancel_subscription", AGENT_SUBSCRIPTIONS)
             .doc(

@@ -113,7 +113,7 @@ fn runs() -> Vec<Operation> {
             .status(409, "The run has succeeded or failed")
             .status(503, NOT_SEARCHED),
         post("resolve_promise", RUN_PROMISE)
-            .doc("Resolves a promise of a run.")
+            .doc("Resolves a promise of a run.\n\nA value for a promise that the run has not started yet is kept until it does.")
             .access(Access::OneOf(&[Send]))
             .changes(&[PromiseResolved])
             .merged(Merge::Run)

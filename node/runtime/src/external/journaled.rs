@@ -3,12 +3,12 @@
 //! The call does not wait for the program to read, so its result is stored as soon as it is complete. `external_bytes` bounds it.
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::Ordering},
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, atomic::Ordering},
     task::{Context, Poll, ready},
 };
 
 use caxton_actors::{
-    agent::{CallRequest, Halted, Run, StoredResult},
+    agent::{CallRequest, Halted, Run, StoredResult, TaskKind},
     envelope::Spending,
     own_keys::Bytes,
     runs::CANCELLED,
@@ -31,6 +31,8 @@ struct Buffer {
     /// How many of these bytes the program has read, and may read.
     read: usize,
     readable: usize,
+    /// When the oldest of the unread events has arrived, in milliseconds since the Unix epoch.
+    since_ms: u64,
     has_succeeded: bool,
     /// Whether the program has waited for a further event.
     is_awaited: bool,
@@ -71,7 +73,6 @@ impl Buffer {
     }
 
     fn next(&mut self) -> Option<ExternalEvent> {
-        self.is_awaited = true;
         let (event, length) = stored::first(self.events.get(self.read..self.readable)?)?;
         self.read += length;
         self.is_awaited = false;
@@ -83,6 +84,9 @@ impl Buffer {
 struct SharedCall {
     run: Arc<Run>,
     number: u32,
+    kind: TaskKind,
+    /// Read when the task first competes with another one.
+    known_end_ms: OnceLock<Option<u64>>,
     buffer: Mutex<Buffer>,
     charge: Arc<Charge>,
 }
@@ -126,6 +130,7 @@ impl JournaledCall {
         caller: &mut Caller,
         run: &Arc<Run>,
         request: CallRequest,
+        kind: TaskKind,
     ) -> Result<(Self, Option<Recorder>), Halted> {
         let target = request.target.clone();
         let (number, result) = run.begin(request)?;
@@ -151,6 +156,7 @@ impl JournaledCall {
         );
         let buffer = Mutex::new(Buffer {
             readable: events.len(),
+            since_ms: run.stored_ms(number),
             events,
             is_recorded,
             ..Buffer::default()
@@ -158,6 +164,8 @@ impl JournaledCall {
         let call = Arc::new(SharedCall {
             run: Arc::clone(run),
             number,
+            kind,
+            known_end_ms: OnceLock::new(),
             buffer,
             charge: Arc::clone(&caller.charge),
         });
@@ -174,14 +182,38 @@ impl JournaledCall {
         self.call.number
     }
 
-    /// `None` if the call has ended without its last event.
-    pub(super) fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<ExternalEvent>> {
+    /// Ready with the time of the next event, or when the call has ended without its last one.
+    pub(super) fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<u64> {
         loop {
-            let event = self.call.buffer().next();
-            if event.is_some() || ready!(self.changed.poll_recv(context)).is_none() {
-                return Poll::Ready(event);
+            {
+                let mut buffer = self.call.buffer();
+                if buffer.read < buffer.readable {
+                    return Poll::Ready(buffer.since_ms);
+                }
+                buffer.is_awaited = true;
+            }
+            if ready!(self.changed.poll_recv(context)).is_none() {
+                return Poll::Ready(0);
             }
         }
+    }
+
+    /// The event for which the call is ready, if it has one.
+    pub(super) fn take(&self) -> Option<ExternalEvent> {
+        self.call.buffer().next()
+    }
+
+    /// When the task has ended, if that is known before its last event, or was earlier than that.
+    pub(super) fn past_end_ms(&self) -> Option<u64> {
+        let SharedCall {
+            run,
+            number,
+            kind,
+            known_end_ms,
+            ..
+        } = &*self.call;
+        let known = *known_end_ms.get_or_init(|| run.known_end_ms(*number, kind));
+        known.filter(|end_ms| *end_ms <= run.now_ms())
     }
 
     /// Ends a call that the program no longer reads, so that a repetition does not make it again.
@@ -209,13 +241,16 @@ impl Recorder {
         let (sender, mut events) = mpsc::channel::<ExternalEvent>(1);
         let recorded = async {
             while let Some(event) = events.recv().await {
-                let is_last = event.is_last();
+                let (is_last, now_ms) = (event.is_last(), call.run.now_ms());
                 call.buffer().push(event, &revealed);
                 if is_last {
                     call.record()?;
                     call.run.commit().await?;
                 }
                 let mut buffer = call.buffer();
+                if buffer.read == buffer.readable {
+                    buffer.since_ms = now_ms;
+                }
                 buffer.readable = buffer.events.len();
                 let _already_notified = self.changed.try_send(());
             }
@@ -227,10 +262,10 @@ impl Recorder {
             };
             let is_ask = matches!(work, Work::Ask(..));
             let reason = tokio::select! {
-                    biased;
-                    reason = task.cancelled() => reason,
-            () = Box::pin(work.perform(&caller, position, sender.clone())) => return,
-                };
+                biased;
+                reason = task.cancelled(&call.kind) => reason,
+                () = Box::pin(work.perform(&caller, position, sender.clone())) => return,
+            };
             if is_ask {
                 // It may have reserved the whole budget, which the compensation needs.
                 caller.charge.set(Spending::default());

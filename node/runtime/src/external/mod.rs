@@ -35,6 +35,7 @@ mod http;
 mod journaled;
 mod libraries;
 mod models;
+mod open_call;
 mod open_calls;
 mod permit;
 mod prompts;

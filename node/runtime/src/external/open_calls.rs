@@ -4,24 +4,24 @@ use std::{
     collections::BTreeMap,
     future::{pending, poll_fn, ready},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
-    task::{Context, Poll},
+    task::Poll,
     time::Duration,
 };
 
 use caxton_actors::{
-    agent::{CallRequest, Halted, Run, WaitResult},
+    agent::{CallRequest, Run, WaitResult},
     envelope::Budget,
     runs::CANCELLED,
 };
 use caxton_capabilities::Digest;
 use caxton_sandbox::{AgentError, AwaitedEvent, CallError, ExternalCall, ExternalEvent, SUSPENDED};
 use futures_util::future::{OptionFuture, join_all};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::oneshot;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
     call::{Caller, Position},
-    journaled::JournaledCall,
+    open_call::{OpenCall, next},
     run_budget::Charge,
     service::External,
     work::Work,
@@ -30,66 +30,6 @@ use super::{
 /// Open external calls of one reaction, and all its open tasks, as `wit/agent.wit` states them.
 const OPEN_MAX: usize = 16;
 const TASKS_MAX: usize = 256;
-
-enum Events {
-    Direct(mpsc::Receiver<ExternalEvent>),
-    Journaled(JournaledCall),
-}
-
-struct OpenCall {
-    events: Events,
-    is_external: bool,
-    /// `None` if the journal has the result.
-    _task: Option<AbortOnDropHandle<()>>,
-}
-
-impl OpenCall {
-    // The large futures are made by the tasks: this runs on the program's small stack.
-    fn start(mut caller: Caller, position: Position, call: Work) -> Result<Self, Halted> {
-        let is_external = matches!(call, Work::External(_));
-        let service = Arc::clone(&caller.node.external);
-        let (events, task) = if let Some(run) = caller.run.clone()
-            && let Some(request) = call.request(&caller)
-        {
-            let (events, recorder) = JournaledCall::begin(&mut caller, &run, request)?;
-            let task = recorder.map(|recorder| async move {
-                let _halted = Box::pin(recorder.perform(caller, position, call)).await;
-            });
-            (
-                Events::Journaled(events),
-                task.map(|task| service.tasks.spawn_on(task, &service.runtime)),
-            )
-        } else if caller.run.as_deref().is_some_and(Run::is_halted) {
-            return Err(Halted);
-        } else {
-            let (sender, events) = mpsc::channel(1);
-            let task = async move { Box::pin(call.perform(&caller, position, sender)).await };
-            (
-                Events::Direct(events),
-                Some(service.tasks.spawn_on(task, &service.runtime)),
-            )
-        };
-        Ok(Self {
-            events,
-            is_external,
-            _task: task.map(AbortOnDropHandle::new),
-        })
-    }
-
-    const fn journaled(&self) -> Option<&JournaledCall> {
-        match &self.events {
-            Events::Journaled(call) => Some(call),
-            Events::Direct(_) => None,
-        }
-    }
-
-    fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<ExternalEvent>> {
-        match &mut self.events {
-            Events::Direct(events) => events.poll_recv(context),
-            Events::Journaled(call) => call.poll_next(context),
-        }
-    }
-}
 
 type Calls = Arc<Mutex<BTreeMap<u32, OpenCall>>>;
 
@@ -326,29 +266,4 @@ fn target(call: &ExternalCall) -> Digest {
         ExternalCall::ListTools | ExternalCall::Secret(_) | ExternalCall::Part(..) => String::new(),
     };
     Digest::of(text.as_bytes())
-}
-
-fn next(
-    calls: &mut BTreeMap<u32, OpenCall>,
-    ids: &[u32],
-    context: &mut Context<'_>,
-) -> Poll<(u32, ExternalEvent)> {
-    for id in ids {
-        let event = match calls.get_mut(id).map(|call| call.poll_next(context)) {
-            Some(Poll::Pending) => continue,
-            Some(Poll::Ready(Some(event))) => event,
-            Some(Poll::Ready(None)) => {
-                ExternalEvent::Failed(CallError::new("failed", "the node has ended the call"))
-            }
-            None => ExternalEvent::Failed(CallError::new(
-                "invalid",
-                "the stream has ended, or the task is not open",
-            )),
-        };
-        if event.is_last() {
-            calls.remove(id);
-        }
-        return Poll::Ready((*id, event));
-    }
-    Poll::Pending
 }

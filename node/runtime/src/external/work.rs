@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use caxton_actors::{
-    agent::{CallRequest, Halted},
+    agent::{CallRequest, Halted, Run, TaskKind},
     envelope::{Budget, Delivery, Spending},
     new_message::NewMessage,
     ports::unix_ms,
@@ -49,6 +49,15 @@ impl Work {
             Self::Sleep(_) => named("sleep".to_owned()),
             Self::Promise(name) => named(format!("promise {name}")),
         })
+    }
+
+    pub(super) fn kind(&self, run: &Run, position: Position) -> TaskKind {
+        match self {
+            Self::Sleep(due_ms) => TaskKind::Sleep(*due_ms),
+            Self::Promise(name) => TaskKind::Promise(name.clone()),
+            Self::Ask(request, _) => run.kind_of_request(request, position.number),
+            Self::External(_) | Self::Send(_) => TaskKind::Call,
+        }
     }
 
     /// Performs it, and sends its events.

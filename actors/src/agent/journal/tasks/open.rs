@@ -5,7 +5,7 @@ use std::{future::pending, sync::Arc, time::Duration};
 use jiff::Timestamp;
 use tokio::time::sleep;
 
-use super::Waiting;
+use super::{TaskKind, Waiting};
 use crate::{
     agent::{
         call::Caller,
@@ -16,7 +16,8 @@ use crate::{
     ports::CallResult,
     runs::{
         Approval, ApprovalState, HeldCall,
-        signals::{Promise, approval_key, promise_key},
+        promises::{promise_key, value_of},
+        signals::approval_key,
         suspension::WakeCondition,
     },
 };
@@ -74,11 +75,14 @@ impl OpenTask {
     }
 
     /// Waits until the task must fail as `cancelled`, and returns the reason.
-    pub async fn cancelled(&self) -> String {
+    pub async fn cancelled(&self, kind: &TaskKind) -> String {
         if self.is_compensation {
             pending::<()>().await;
         }
         self.run.tasks.cancelled.cancelled().await;
+        if self.run.precedes_cancellation(self.step, kind) {
+            pending::<()>().await;
+        }
         self.run.tasks.cancellation_text()
     }
 
@@ -95,11 +99,8 @@ impl OpenTask {
         let key = promise_key(run.handled.id, run.handled.trace.trace, name);
         loop {
             let signalled = run.port.signalled.notified();
-            if let Some(Promise {
-                value: Some(value), ..
-            }) = run.or_halt(run.port.own_keys().get(&key))?
-            {
-                return Ok(value.0);
+            if let Some(value) = run.or_halt(value_of(run.port.own_keys(), run.handled.id, &key))? {
+                return Ok(value);
             }
             let _waiting = self.waiting(
                 format!("promise {name}"),
