@@ -36,16 +36,17 @@ macro_rules! template {
 }
 
 const RUST: &[File] = template!("rust":
-    "src/lib.rs", "Cargo.toml" from "Cargo.toml.template", "caxton.toml", "README.md", ".gitignore", "build.sh");
+    "src/lib.rs", "Cargo.toml" from "Cargo.toml.template", "caxton.toml", "README.md", ".gitattributes", ".gitignore", "build.sh");
 const C: &[File] = template!("c":
-    "handler.c", "test.c", "caxton.toml", "README.md", ".gitignore", "build.sh");
+    "handler.c", "test.c", "caxton.toml", "README.md", ".gitattributes", ".gitignore", "build.sh");
 const JS: &[File] = template!("js":
-    "agent.js", "agent.test.js", "package.json", "caxton.toml", "README.md", ".gitignore", "build.sh");
+    "agent.js", "agent.test.js", "package.json", "caxton.toml", "README.md", ".gitattributes", ".gitignore", "build.sh");
 const TS: &[File] = template!("ts":
     "agent.ts" from "agent.ts.template", "agent.test.ts", "package.json", "tsconfig.json", "README.md");
-const TS_FROM_JS: &[File] = template!("js": "caxton.toml", ".gitignore", "build.sh");
+const TS_FROM_JS: &[File] =
+    template!("js": "caxton.toml", ".gitattributes", ".gitignore", "build.sh");
 const PYTHON: &[File] = template!("python":
-    "app.py", "test_app.py", "pyproject.toml", "caxton.toml", "README.md", ".gitignore", "build.sh");
+    "app.py", "test_app.py", "pyproject.toml", "caxton.toml", "README.md", ".gitattributes", ".gitignore", "build.sh");
 
 /// Files below a folder of `sandbox`, for a folder of the project.
 macro_rules! copies {
@@ -201,6 +202,7 @@ const PYTHON_SDK: &[File] = copies!("sdk-python/src" => "sdk":
     "caxton/libraries/jiter_stand_in.py",
     "caxton/libraries/program.py",
     "caxton/libraries/ssl_stand_in.py",
+    "caxton/libraries/time_formats.py",
     "caxton/logs.py",
     "caxton/mcp.py",
     "caxton/messages.py",
@@ -254,6 +256,7 @@ const JS_SDK: &[File] = copies!("sdk-js" => "sdk":
     "src/errors.js",
     "src/host.js",
     "src/http.js",
+    "src/locales.js",
     "src/logs.js",
     "src/loop.js",
     "src/messages.js",

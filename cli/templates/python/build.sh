@@ -19,7 +19,8 @@ if ! $python -c 'from importlib.util import find_spec as f; exit(not (f("compone
   $python -m pip --version >/dev/null 2>&1 || $python -m ensurepip >/dev/null
   $python -m pip install --quiet componentize-py==0.25.1 pytest
 fi
-export RUST_BACKTRACE=0
+# Without the second, componentize-py would also find the packages of this machine.
+export RUST_BACKTRACE=0 VIRTUAL_ENV="$PWD/.venv"
 if [ -n "${CAXTON_DEV:-}" ]; then # `caxton agent dev` compiles only when the packages have changed.
   PYTHONPATH=sdk exec $python -P -m caxton.libraries.development_build "{{name}}.wasm" \
     .venv/bin/componentize-py -d wit -w $world componentize

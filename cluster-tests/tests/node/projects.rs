@@ -272,3 +272,21 @@ async fn dev_deploys_each_saved_change_and_keeps_the_last_good_version() -> Resu
     tag("C").await?;
     Ok(())
 }
+
+#[test]
+fn build_script_that_cannot_run_is_explained() -> Result<()> {
+    let home = Home::new(crate::node::binary())?;
+    let _node = home.start_node(&[])?;
+    succeed(
+        &home,
+        "caxton agent new billing --lang js && grep eol=lf billing/.gitattributes",
+    )?;
+    for (damage, cause) in [
+        ("sed -i 's/$/\\r/'", "line endings of Windows"),
+        ("chmod -x", "is not executable"),
+    ] {
+        let line = format!("cd billing && {damage} build.sh && caxton agent deploy");
+        crate::node::shell::refused(&home, &line, cause)?;
+    }
+    Ok(())
+}

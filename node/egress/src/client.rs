@@ -22,6 +22,7 @@ use url::Url;
 use crate::{
     connect::{Connector, Network},
     failure::{CallFailure, FailureKind, root_cause},
+    gzip::Gunzip,
     mask::{MaskedStream, Masker},
     models::Dialects,
 };
@@ -134,6 +135,28 @@ impl Response {
         found.map(|(_, value)| value.as_str())
     }
 
+    /// Makes the body and the headers those of the uncompressed content.
+    pub(crate) fn decompress(&mut self) -> Result<(), CallFailure> {
+        let codings = self
+            .headers
+            .iter()
+            .filter(|(name, _)| name == "content-encoding");
+        let codings = codings.flat_map(|(_, list)| list.split(','));
+        let mut codings = Vec::from_iter(codings.map(|coding| coding.trim().to_ascii_lowercase()));
+        codings.retain(|coding| !["", "identity"].contains(&&**coding));
+        if codings.is_empty() || hyper::body::Body::is_end_stream(&self.body.incoming) {
+            return Ok(());
+        }
+        if !matches!(&codings[..], [only] if only == "gzip" || only == "x-gzip") {
+            return Err(FailureKind::Failed.because(
+                "the server has compressed its response unasked, and not with gzip: give the header `accept-encoding` to receive these bytes",
+            ));
+        }
+        self.body.gunzip = Some(Box::new(Gunzip::new(self.body.bytes_max)));
+        (self.headers).retain(|(name, _)| name != "content-encoding" && name != "content-length");
+        Ok(())
+    }
+
     /// Whether its media type starts with this one.
     pub(crate) fn is_of_type(&self, media_type: &str) -> bool {
         let own = self.header("content-type").unwrap_or_default();
@@ -145,6 +168,7 @@ impl Response {
 #[derive(Debug)]
 pub struct Body {
     incoming: Incoming,
+    gunzip: Option<Box<Gunzip>>,
     /// `None` at the end.
     masked: Option<MaskedStream>,
     received: usize,
@@ -160,11 +184,16 @@ impl Body {
     pub async fn next(&mut self) -> Result<Option<Vec<u8>>, CallFailure> {
         while let Some(masked) = &mut self.masked {
             let bytes = match self.incoming.frame().await {
-                None => self
-                    .masked
-                    .take()
-                    .map(MaskedStream::finish)
-                    .unwrap_or_default(),
+                None => {
+                    self.gunzip
+                        .take()
+                        .map(|gunzip| gunzip.finish())
+                        .transpose()?;
+                    self.masked
+                        .take()
+                        .map(MaskedStream::finish)
+                        .unwrap_or_default()
+                }
                 Some(Err(error)) => {
                     let cause = root_cause(&error);
                     return Err(
@@ -178,7 +207,10 @@ impl Body {
                     if self.received > self.bytes_max {
                         return Err(too_large(self.bytes_max));
                     }
-                    masked.push(&data)
+                    match &mut self.gunzip {
+                        Some(gunzip) => masked.push(&gunzip.push(&data)?),
+                        None => masked.push(&data),
+                    }
                 }
             };
             if !bytes.is_empty() {
@@ -403,6 +435,7 @@ impl Client {
             }
             let body = Body {
                 incoming,
+                gunzip: None,
                 masked: Some(masker.stream()),
                 received: 0,
                 bytes_max,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use caxton_capabilities::{HttpTarget, WebOrigin};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
+use url::Position;
 
 use crate::{
     client::{Client, Destination, Request, Response, Traffic},
@@ -110,13 +111,20 @@ impl FetchRequest {
         let method = method
             .filter(is_usable)
             .ok_or_else(|| FailureKind::Invalid.because("invalid or unsupported method"))?;
-        let mut headers = parse_headers(headers)?;
+        let to = Destination::parse(url)?;
+        // Libraries that sign their requests repeat the host of the URL. Any other one is refused.
+        let own = &to.url[Position::BeforeHost..Position::AfterPort];
+        let is_own_host = |(name, value): &(String, String)| {
+            name.eq_ignore_ascii_case("host") && value.trim().eq_ignore_ascii_case(own)
+        };
+        let others = headers.iter().filter(|header| !is_own_host(header));
+        let mut headers = parse_headers(&Vec::from_iter(others.cloned()))?;
         if let Ok(key) = HeaderValue::from_str(idempotency_key) {
             headers.entry(IDEMPOTENCY_KEY).or_insert(key);
         }
         Ok(Self {
             method,
-            to: Destination::parse(url)?,
+            to,
             headers,
             body: body.into(),
             follows_redirects: false,
@@ -222,6 +230,10 @@ pub async fn fetch(
         response = send(permissions, &request, &mut masker, traffic)
             .await
             .map_err(redirected)?;
+    }
+    // A program that asks for a compression expects those bytes.
+    if !request.headers.contains_key(header::ACCEPT_ENCODING) {
+        response.decompress()?;
     }
     Ok(response)
 }

@@ -27,6 +27,7 @@ mod client;
 mod connect;
 mod failure;
 mod fetch;
+mod gzip;
 mod headers;
 mod inject;
 mod mask;

@@ -7,7 +7,8 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { setImmediate as allJobs } from 'node:timers/promises';
 import { promiseHooks } from 'node:v8';
 
-import { locateScopes, newScope } from '../src/host.js';
+import { isReacting, locateScopes, newScope } from '../src/host.js';
+import { refuseLocales } from '../src/locales.js';
 import { finish } from '../src/program.js';
 import { fetch } from '../src/web/fetch.js';
 import { Timeout, setInterval, setTimeout, timeoutSignal } from '../src/web/timers.js';
@@ -15,6 +16,7 @@ import { Timeout, setInterval, setTimeout, timeoutSignal } from '../src/web/time
 /** @type {AsyncLocalStorage<import('../src/host.js').Scope>} */
 const scopes = new AsyncLocalStorage();
 locateScopes(() => scopes.getStore());
+refuseLocales(isReacting);
 
 /** @param {object} owner @param {string} name @param {Function} inReaction */
 function replace(owner, name, inReaction) {

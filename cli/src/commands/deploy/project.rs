@@ -149,7 +149,10 @@ impl Project {
             return Ok(());
         }
         let text = end_of(&mut output).map_err(cannot)?;
-        let error = failed().why(format!("`{command}`: {status}"));
+        let mut error = failed().why(format!("`{command}`: {status}"));
+        if let Some((why, fix)) = why_unusable(&self.folder, command) {
+            error = error.why(why).fix(fix);
+        }
         if app.terminal.format.is_json() {
             let lines = text.lines().map(str::to_owned);
             return Err(CliError {
@@ -190,6 +193,29 @@ fn find(here: &Path) -> Result<PathBuf, CliError> {
             )));
     }
     Ok(folder.to_owned())
+}
+
+/// Why the script with which a command begins cannot run, and the remedy. The shell only says "not found" or "denied".
+fn why_unusable(folder: &Path, command: &str) -> Option<(String, String)> {
+    let name = command
+        .split_whitespace()
+        .next()
+        .filter(|name| name.contains('/'))?;
+    let mut file = fs::File::open(folder.join(name)).ok()?;
+    if file.metadata().ok()?.mode() & 0o111 == 0 {
+        let fix =
+            format!("run `chmod +x {name}`, and for Git `git update-index --chmod=+x {name}`");
+        return Some((format!("`{name}` is not executable"), fix));
+    }
+    let mut start = [0; 256];
+    let length = file.read(&mut start).ok()?;
+    let line = start.get(..length)?.split(|byte| *byte == b'\n').next()?;
+    (line.starts_with(b"#!") && line.ends_with(b"\r")).then(|| {
+        (
+            format!("`{name}` has the line endings of Windows (CRLF)"),
+            "save it with LF, and add `*.sh text eol=lf` to .gitattributes".to_owned(),
+        )
+    })
 }
 
 /// The last lines of a build's output.

@@ -316,6 +316,28 @@ async fn malformed_oversized_and_compressed_responses_fail() {
 }
 
 #[tokio::test]
+async fn compression_that_was_not_asked_for_is_undone_or_an_error() {
+    for (coding, accepted, is_ok) in [
+        ("gzip", false, false),
+        ("br", false, false),
+        ("br", true, true),
+        ("identity", false, true),
+    ] {
+        let answer = response(
+            "200 OK",
+            &format!("content-encoding: {coding}\r\n"),
+            "plain text, as it is",
+        );
+        let server = Server::start(move |_| answer.clone()).await;
+        let (url, host) = (server.url("/"), server.url("").replace("http://", ""));
+        let headers = [("Host", &*host), ("accept-encoding", coding)];
+        let sent = request("GET", &url, &headers[..=usize::from(accepted)], "");
+        let result = run(&client(), &rights(&[&server.url("")]), sent).await;
+        assert_eq!(result.is_ok(), is_ok, "{coding}");
+    }
+}
+
+#[tokio::test]
 async fn response_without_a_body_may_name_a_compression() {
     let server =
         Server::start(|_| "HTTP/1.1 304 Not Modified\r\ncontent-encoding: gzip\r\n\r\n".to_owned())

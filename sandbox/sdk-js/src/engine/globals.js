@@ -8,6 +8,7 @@
 import { getRandomBytes } from 'wasi:random/random@0.2.12';
 
 import { isReacting } from '../host.js';
+import { refuseLocales } from '../locales.js';
 import { console } from '../logs.js';
 import { TextDecoder, TextEncoder } from '../web/encoding.js';
 import { clearTimeout, setInterval, setTimeout } from '../web/timers.js';
@@ -53,6 +54,7 @@ const crypto = {
   },
 };
 
+refuseLocales(() => true);
 define({ TextDecoder, TextEncoder, console, crypto });
 define({ clearInterval: clearTimeout, clearTimeout, setInterval, setTimeout });
 

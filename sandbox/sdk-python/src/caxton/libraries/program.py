@@ -3,13 +3,14 @@
 import importlib
 import os
 import sys
+import time
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from importlib.machinery import ModuleSpec
 from types import ModuleType
 from typing import Any, NoReturn
 
-from . import files, jiter_stand_in, ssl_stand_in
+from . import files, jiter_stand_in, ssl_stand_in, time_formats
 from .hooks import after_import, replace
 
 _IMPORTED_ON_USE = {
@@ -27,6 +28,7 @@ def prepare() -> None:
     sys.meta_path.insert(0, _NativeCode())
     with suppress(OSError):
         os.chdir(files.PROJECT)
+    replace(time, "strftime", time_formats.completed(time.strftime))
     after_import("socket", _refuse_connections)
     after_import("threading", _refuse_threads)
     for name in ("httpx", "httpx2"):
