@@ -60,8 +60,8 @@ class EventLoop(asyncio.BaseEventLoop):
         finally:
             self._end_sleep()
 
-    def call_at(self, *values: Any, **options: Any) -> asyncio.TimerHandle:
-        timer, scope = super().call_at(*values, **options), current_scope()
+    def call_at(self, when: float, callback: Any, *args: Any, context: Any = None) -> asyncio.TimerHandle:
+        timer, scope = super().call_at(when, callback, *args, context=context), current_scope()
         if scope.phase and not scope.cancelled_with:
             self._phases[id(timer)] = scope.phase
         return timer
