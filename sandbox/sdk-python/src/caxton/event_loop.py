@@ -60,7 +60,7 @@ class EventLoop(asyncio.BaseEventLoop):
         finally:
             self._end_sleep()
 
-    def call_at(self, when: float, callback: Any, *args: Any, context: Any = None) -> asyncio.TimerHandle:
+    def call_at(self, when: float, callback: Any, *args: Any, context: Any = None) -> asyncio.TimerHandle:  # type: ignore[override]
         timer, scope = super().call_at(when, callback, *args, context=context), current_scope()
         if scope.phase and not scope.cancelled_with:
             self._phases[id(timer)] = scope.phase
