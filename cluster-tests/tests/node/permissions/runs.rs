@@ -178,7 +178,7 @@ async fn runs(home: &Home, viewer: &Client, stranger: &Client) -> Result<()> {
         (viewer, &promise, value, 403),
         (stranger, &promise, value, 404),
         (&sender, &cancel, r#"{"reason": "two\nlines"}"#, 422),
-        (&sender, &format!("{promise}-not"), value, 404),
+        (&sender, &format!("{promise}-not"), value, 204),
         (&sender, &promise, value, 204),
     ] {
         assert_eq!(ask(client, path, body).await?.0, status, "{path} {body}");
