@@ -36,6 +36,17 @@ pub(crate) struct DatabaseServer {
     process: Option<Child>,
 }
 
+pub(crate) struct Pooler {
+    process: Child,
+    pub(crate) url: String,
+}
+
+impl Drop for Pooler {
+    fn drop(&mut self) {
+        let _ended = self.process.kill().and_then(|()| self.process.wait());
+    }
+}
+
 impl Drop for DatabaseServer {
     fn drop(&mut self) {
         let _ended = self.kill();
@@ -146,6 +157,40 @@ impl DatabaseServer {
         .await
     }
 
+    /// Starts PgBouncer in transaction mode, which uses this many connections in turn.
+    pub(crate) async fn pooler(&self, connections: usize) -> Result<Pooler> {
+        let (host, port) = (self.address.ip(), self.address.port());
+        let own = TcpListener::bind((host, 0))?.local_addr()?.port();
+        let settings = format!(
+            "[databases]\nshop = host={host} port={port}\n[pgbouncer]\nlisten_addr = {host}\nlisten_port = {own}\nunix_socket_dir =\n\
+             auth_type = scram-sha-256\nauth_file = users.txt\npool_mode = transaction\ndefault_pool_size = {connections}\n\
+             min_pool_size = {connections}\nserver_round_robin = 1\nquery_wait_timeout = 8\n"
+        );
+        fs::write(self.folder.path().join("pooler.ini"), settings)?;
+        fs::write(
+            self.folder.path().join("users.txt"),
+            format!("\"app\" \"{PASSWORD}\"\n"),
+        )?;
+        let line = "PATH=$PATH:/usr/sbin; exec pgbouncer pooler.ini >/dev/null 2>&1";
+        let pooler = Pooler {
+            process: self.shell(line, &[]).spawn()?,
+            url: format!("postgres://app@{host}:{own}/shop?sslmode=disable"),
+        };
+        until("the pooler", async || {
+            Ok(self.sql_at(&pooler.url, "SELECT 1").ok().map(drop))
+        })
+        .await?;
+        Ok(pooler)
+    }
+
+    /// Runs statements as `app`.
+    pub(crate) fn sql_at(&self, url: &str, statements: &str) -> Result<String> {
+        self.output(
+            "PGPASSWORD=$1 psql -XAtq -v ON_ERROR_STOP=1 \"$2\" -c \"$3\"",
+            &[PASSWORD, url, statements],
+        )
+    }
+
     /// The file with the CA of its certificate.
     pub(crate) fn ca(&self) -> PathBuf {
         self.folder.path().join("ca.pem")
@@ -161,9 +206,13 @@ impl DatabaseServer {
 
     /// Runs statements in `shop` as its administrator, and returns the rows.
     pub(crate) fn sql(&self, statements: &str) -> Result<String> {
+        self.sql_in("shop", statements)
+    }
+
+    pub(crate) fn sql_in(&self, database: &str, statements: &str) -> Result<String> {
         self.output(
-            "psql -XAtq -v ON_ERROR_STOP=1 -h $PWD -p $PORT -U admin -d shop -c \"$1\"",
-            &[statements],
+            "psql -XAtq -v ON_ERROR_STOP=1 -h $PWD -p $PORT -U admin -d $2 -c \"$1\"",
+            &[statements, database],
         )
     }
 

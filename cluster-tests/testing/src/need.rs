@@ -41,6 +41,7 @@ pub enum Need {
     Moto,
     Nft,
     OpenSsl,
+    PgBouncer,
     Ping,
     Pkcs11Tool,
     Postgres,
@@ -102,6 +103,10 @@ impl Need {
             Self::Moto => Software(trials::MOTO, "pip install moto flask flask-cors"),
             Self::Nft => Program("nft", "nftables"),
             Self::OpenSsl => Program("openssl", "openssl"),
+            Self::PgBouncer => Software(
+                "PATH=$PATH:/usr/sbin pgbouncer --version",
+                "apt-get install pgbouncer",
+            ),
             Self::Ping => Program("ping", "iputils-ping"),
             Self::Pkcs11Tool => Program("pkcs11-tool", "opensc"),
             Self::Postgres => Software(trials::POSTGRES, "apt-get install postgresql"),

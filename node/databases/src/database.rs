@@ -24,6 +24,8 @@ use crate::{
 
 /// Firewalls forget connections that are idle for longer.
 const IDLE_MAX: Duration = Duration::from_secs(60);
+/// A former primary goes on answering reads, so connections follow the server's name after this time.
+const AGE_MAX: Duration = Duration::from_secs(300);
 /// The server ends a statement at the timeout. Its error arrives within this time, and leaves the connection usable.
 const TIMEOUT_MARGIN: Duration = Duration::from_millis(500);
 /// Of all statements of [`Database::inspect`].
@@ -53,13 +55,25 @@ impl Connection {
     }
 }
 
+/// A connection between two calls.
+struct Idle {
+    connection: Connection,
+    opened: Instant,
+    since: Instant,
+}
+
+impl Idle {
+    fn is_usable(&self) -> bool {
+        self.since.elapsed() < IDLE_MAX && self.opened.elapsed() < AGE_MAX
+    }
+}
+
 pub struct Database {
     settings: Settings,
     client: Client,
     password: Option<Arc<SecretValue>>,
     places: Semaphore,
-    /// Each with the end of its last call.
-    idle: Mutex<Vec<(Connection, Instant)>>,
+    idle: Mutex<Vec<Idle>>,
 }
 
 impl fmt::Debug for Database {
@@ -91,13 +105,13 @@ impl Database {
         self.password.as_ref().map(Arc::as_ptr) == password.map(Arc::as_ptr)
     }
 
-    fn idle(&self) -> MutexGuard<'_, Vec<(Connection, Instant)>> {
+    fn idle(&self) -> MutexGuard<'_, Vec<Idle>> {
         self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Closes the connections that have been idle for a minute.
+    /// Closes the connections that have been idle for a minute, or are old.
     pub fn close_unused(&self) {
-        self.idle().retain(|(_, since)| since.elapsed() < IDLE_MAX);
+        self.idle().retain(Idle::is_usable);
     }
 
     async fn connect(&self) -> Result<Connection, CallFailure> {
@@ -118,7 +132,7 @@ impl Database {
 
     async fn attempt(
         &self,
-        mut connection: Connection,
+        (mut connection, opened): (Connection, Instant),
         work: &Work,
         once: Once<'_>,
         bytes_max: usize,
@@ -150,11 +164,28 @@ impl Database {
         let (sent, received) = std::mem::take(&mut connection.wire().traffic);
         traffic.add(sent, received);
         // INVARIANT: a connection returns only after a whole exchange. A cancelled call drops its own, and the server rolls back.
-        if matches!(result, Ok(_) | Err(Error::Refused(_))) {
+        if self.is_outdated(&result) {
+            // The others lead to the same server.
+            self.idle().clear();
+        } else if matches!(result, Ok(_) | Err(Error::Refused(_))) {
             connection.wire().shrink();
-            self.idle().push((connection, Instant::now()));
+            let since = Instant::now();
+            self.idle().push(Idle {
+                connection,
+                opened,
+                since,
+            });
         }
         result
+    }
+
+    /// Whether the server has restarted, or may no longer be the primary.
+    fn is_outdated(&self, result: &Result<String, Error>) -> bool {
+        match result {
+            Err(Error::Broken(_)) => true,
+            Err(Error::Refused(refusal)) => refusal.is_of_server() && !self.settings.read_only,
+            Ok(_) | Err(Error::Failed(_)) => false,
+        }
     }
 
     async fn results(
@@ -165,23 +196,21 @@ impl Database {
         traffic: &Traffic,
     ) -> Result<String, Error> {
         let _place = self.places.acquire().await;
-        let idle = self
-            .idle()
-            .pop()
-            .filter(|(_, since)| since.elapsed() < IDLE_MAX);
-        if let Some((connection, _)) = idle {
-            match self
-                .attempt(connection, work, once, bytes_max, traffic)
-                .await
-            {
-                // The server was probably restarted, which has ended the others too.
-                Err(Error::Broken(_)) => self.idle().clear(),
-                result => return result,
+        let idle = self.idle().pop().filter(Idle::is_usable);
+        if let Some(Idle {
+            connection, opened, ..
+        }) = idle
+        {
+            let result = self
+                .attempt((connection, opened), work, once, bytes_max, traffic)
+                .await;
+            if !self.is_outdated(&result) {
+                return result;
             }
             once.is_first = false;
         }
         self.attempt(
-            Box::pin(self.connect()).await?,
+            (Box::pin(self.connect()).await?, Instant::now()),
             work,
             once,
             bytes_max,

@@ -31,6 +31,8 @@ pub struct Location {
     text: String,
     pub engine: Engine,
     pub is_tls: bool,
+    /// Whether the login must prove that it has the same TLS connection as the server (`channel_binding=require`).
+    pub(crate) is_bound: bool,
     pub(crate) host: String,
     pub(crate) port: u16,
     /// Both may be empty.
@@ -67,23 +69,42 @@ impl Location {
     }
 }
 
+/// Whether the URL asks for TLS, and whether for channel binding.
+///
 /// SECURITY: there is no mode that skips the check of the certificate, or that falls back to plain text.
-fn is_tls(url: &Url, engine: Engine) -> Result<bool, String> {
-    let mut is_tls = url.scheme() != "redis";
+fn security(url: &Url, engine: Engine) -> Result<(bool, bool), &'static str> {
+    let (mut is_tls, mut is_bound) = (url.scheme() != "redis", false);
     for (name, value) in url.query_pairs() {
-        is_tls = match (engine, &*name, &*value) {
-            (Engine::Postgres, "sslmode", "disable") => false,
-            (Engine::Postgres, "sslmode", "require" | "verify-ca" | "verify-full") => true,
-            (Engine::Postgres, "sslmode", _) => {
-                return Err("`sslmode` is `verify-full` or `disable`".to_owned());
+        match (&*name, &*value) {
+            _ if engine == Engine::Redis => return Err("the URL of Redis has no parameters"),
+            ("sslmode", "disable") => is_tls = false,
+            ("sslmode", "require" | "verify-ca" | "verify-full") => is_tls = true,
+            ("sslmode", _) => return Err("`sslmode` is `verify-full` or `disable`"),
+            ("channel_binding", "require" | "prefer" | "disable") => is_bound = value == "require",
+            ("channel_binding", _) => {
+                return Err("`channel_binding` is `require`, `prefer` or `disable`");
             }
-            (Engine::Postgres, ..) => {
-                return Err("the only parameter of the URL is `sslmode`".to_owned());
+            ("sslrootcert", "system") => {}
+            ("sslrootcert", _) => {
+                return Err(
+                    "omit `sslrootcert`, and give that file in the setting `egress.ca_file`",
+                );
             }
-            (Engine::Redis, ..) => return Err("the URL of Redis has no parameters".to_owned()),
-        };
+            ("connect_timeout", _) => return Err("omit `connect_timeout`, and use --timeout"),
+            ("options", _) => {
+                return Err("omit `options`, and set them on the server with `ALTER ROLE … SET`");
+            }
+            _ => {
+                return Err(
+                    "the URL takes only the parameters `sslmode` and `channel_binding`: omit the others",
+                );
+            }
+        }
     }
-    Ok(is_tls)
+    if is_bound && !is_tls {
+        return Err("`channel_binding=require` needs TLS");
+    }
+    Ok((is_tls, is_bound))
 }
 
 fn decoded(text: &str) -> Result<String, String> {
@@ -126,9 +147,11 @@ impl FromStr for Location {
         if engine == Engine::Redis && !database.is_empty() && database.parse::<u16>().is_err() {
             return Err("the path of a URL of Redis is the number of its database".to_owned());
         }
+        let (is_tls, is_bound) = security(&url, engine)?;
         Ok(Self {
             engine,
-            is_tls: is_tls(&url, engine)?,
+            is_tls,
+            is_bound,
             host,
             port: url.port().unwrap_or(port),
             user: decoded(url.username())?,
@@ -189,6 +212,7 @@ mod tests {
             "postgres://app:hunter22#@db/orders",
             "postgres://app@db/orders#hunter22",
             "postgres://app@db/orders?sslmode=prefer",
+            "postgres://app@db/orders?sslmode=disable&channel_binding=require",
             "postgres://app%00hunter22@db/orders",
             "postgres://app@a,b/orders",
             "postgres:///orders",

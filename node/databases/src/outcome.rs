@@ -5,6 +5,9 @@ use caxton_egress::{CallFailure, FailureKind};
 /// Characters of a server's message.
 const MESSAGE_CHARS_MAX: usize = 2_000;
 
+/// The SQLSTATE of a write in a transaction that only reads, as on a replica.
+pub(crate) const READ_ONLY: &str = "25006";
+
 /// The server has refused a statement or a command.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Refusal {
@@ -19,6 +22,11 @@ impl Refusal {
             code: code.chars().take(32).collect(),
             message: message.chars().take(MESSAGE_CHARS_MAX).collect(),
         }
+    }
+
+    /// Whether it describes the role or state of the server, and not the call. After a failover its name may have another address.
+    pub(crate) fn is_of_server(&self) -> bool {
+        [READ_ONLY, "READONLY", "MASTERDOWN", "LOADING"].contains(&&*self.code)
     }
 }
 

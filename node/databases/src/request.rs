@@ -83,7 +83,7 @@ impl Step<'_> {
                 postgres::PARAMETERS_MAX
             ));
         }
-        let parameters = self.parameters.into_iter().map(postgres::parameter_text);
+        let parameters = self.parameters.into_iter().map(postgres::Parameter::parse);
         Ok(Statement {
             sql: self.sql,
             parameters: parameters.collect::<Result<_, _>>()?,
@@ -100,11 +100,7 @@ fn bound(
         let value = arguments
             .remove(&parameter.name)
             .ok_or_else(|| format!("the argument `{}` is missing", parameter.name))?;
-        if parameter.is_json() && value.get() != "null" {
-            Ok(Some(value.get().to_owned()))
-        } else {
-            postgres::parameter_text(value)
-        }
+        postgres::Parameter::parse(value)
     });
     let parameters = parameters.collect::<Result<_, _>>()?;
     match arguments.keys().next() {

@@ -61,16 +61,14 @@ pub struct Parameter {
 }
 
 impl Parameter {
-    pub(crate) fn is_json(&self) -> bool {
-        matches!(self.type_name.as_str(), "json" | "jsonb")
-    }
-
     fn schema(&self) -> Value {
         let of = |type_name: &str| match type_name {
             "smallint" | "integer" | "bigint" => json!({"type": "integer"}),
             "real" | "double precision" | "numeric" => json!({"type": "number"}),
             "boolean" => json!({"type": "boolean"}),
-            "json" | "jsonb" => json!({"description": "any JSON value"}),
+            "json" | "jsonb" => {
+                json!({"description": "any JSON value; a string must contain JSON"})
+            }
             "text" | "character varying" => json!({"type": "string"}),
             other => {
                 json!({"type": "string", "description": format!("a value of the PostgreSQL type {other}")})

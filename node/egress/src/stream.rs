@@ -26,6 +26,17 @@ pub struct Stream {
     pub(crate) _permits: [OwnedSemaphorePermit; 2],
 }
 
+impl Stream {
+    /// The server's own certificate as DER, if the connection has TLS.
+    #[must_use]
+    pub fn peer_certificate(&self) -> Option<&[u8]> {
+        match &self.transport {
+            Either::Left(_) => None,
+            Either::Right(tls) => Some(tls.get_ref().1.peer_certificates()?.first()?),
+        }
+    }
+}
+
 impl AsyncRead for Stream {
     fn poll_read(
         mut self: Pin<&mut Self>,

@@ -144,10 +144,7 @@ pub(crate) async fn connect(server: &Server, schema: &str) -> Result<Connection,
         .chain(["writers", "audit_positions", "audit_events"])
         .collect();
     // A statement that this node has given up must not hold locks, or take effect long after its repetition.
-    connection.queue(
-        &format!("SET statement_timeout = {}", EXCHANGE_TIMEOUT.as_millis()),
-        &[],
-    );
+    connection.set_timeout(EXCHANGE_TIMEOUT);
     connection.queue(
         "SELECT count(to_regclass(quote_ident($1) || '.' || name)) = count(*) FROM unnest($2::text[]) AS name",
         &[Some(schema), Some(&format!("{{{}}}", names.join(",")))],

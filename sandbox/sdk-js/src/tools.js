@@ -32,9 +32,27 @@ export function callTool(name, values = {}) {
   return resultOf(current().external.callTool(toText(name, 'name'), objectText(values, 'arguments')));
 }
 
+/** A string or a number of JSON. */
+const TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
+
+/** @param {string} number */
+const digitsOf = (number) => number.replace(/e.*|\D/gi, '').replace(/^0+|0+$/g, '');
+
+/** Whether a number of JavaScript has all digits of this one. @param {string} token */
+function isExact(token) {
+  const number = Number(token);
+  return /^-?\d+$/.test(token) ? Number.isSafeInteger(number) : digitsOf(token) === digitsOf(String(number));
+}
+
+/** As `JSON.parse`, but a number that would be rounded becomes its text. @param {string} json */
+function parseExactly(json) {
+  if (!/\d[\d.]{15}/.test(json)) return JSON.parse(json);
+  return JSON.parse(json.replace(TOKEN, (token) => (token[0] === '"' || isExact(token) ? token : `"${token}"`)));
+}
+
 /** @param {string} json @returns {import('../index.js').ToolResult} */
 export function resultOf(json) {
-  const result = JSON.parse(json);
+  const result = parseExactly(json);
   /** @type {import('../index.js').ContentBlock[]} */
   const content = result.content ?? [];
   return {

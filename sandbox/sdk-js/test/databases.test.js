@@ -51,3 +51,11 @@ test('words and replies of Redis can be bytes', () => {
     assert.deepEqual([reply, sent], [bytes, { base64: Buffer.from(bytes).toString('base64') }]);
   }
 });
+
+test('number that would be rounded arrives as its text', async () => {
+  const { resultOf } = await import('../src/tools.js');
+  const exact = '7, -9007199254740991, 0.30000000000000004, 1.5000000000000000000, 1e+300, "1234567890123456789 \\" 1"';
+  const rounded = ['1234567890123456789', '-9007199254740993', '0.12345678901234567890123', '12345678901234567.5'];
+  const { structured } = resultOf(`{"structuredContent": [[${exact}], [${rounded}]]}`);
+  assert.deepEqual(structured, [JSON.parse(`[${exact}]`), rounded]);
+});

@@ -1,11 +1,12 @@
 """Databases on the fake node."""
 
-from datetime import date
+from datetime import date, datetime
 from decimal import Decimal
 
 import pytest
 from caxton import Database, DatabaseError, QueryResult, Statement, tools
 from caxton.fake import Node
+from caxton.mcp import result_of
 from test_http import in_reaction
 
 shop = Database("shop")
@@ -19,6 +20,20 @@ def test_parameters_reach_the_database_as_values() -> None:
     result = in_reaction(node, lambda: shop.query("SELECT", *given))
     assert result == QueryResult([{"sql": "SELECT", "parameters": sent}], 1)
     in_reaction(node, lambda: pytest.raises(TypeError, shop.query, "SELECT", object()))
+
+
+def test_time_with_an_offset_is_sent_in_utc() -> None:
+    node = Node()
+    node.on_sql("shop", lambda sql, parameters: [{"sent": parameters}])
+    times = [datetime.fromisoformat(text) for text in ("2026-03-05T12:00+02:00", "2026-03-05T12:00")]
+    result = in_reaction(node, lambda: shop.query("SELECT", *times))
+    assert result.rows == [{"sent": ["2026-03-05 10:00:00+00:00", "2026-03-05 12:00:00"]}]
+
+
+def test_number_that_would_be_rounded_arrives_as_its_text() -> None:
+    numbers = "1234567890123456789, 0.30000000000000004, 1.5000000000000000000, 1.0, 0.12345678901234567890123"
+    structured = result_of(f'{{"structuredContent": [{numbers}]}}').structured
+    assert structured == [1234567890123456789, 0.30000000000000004, 1.5, 1.0, "0.12345678901234567890123"]
 
 
 def test_unexpected_number_of_rows_is_an_error_with_a_code() -> None:

@@ -2,6 +2,8 @@
 
 mod postgres;
 mod redis;
+mod servers;
+mod values;
 
 use anyhow::{Context as _, Result, ensure};
 use caxton_cluster_tests::{Home, operator::durable};

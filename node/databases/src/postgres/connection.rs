@@ -1,6 +1,10 @@
 //! The extended protocol of PostgreSQL, version 3.0. Statements are queued, and sent together.
 //!
+//! Only the messages of the usual drivers are used, and each batch ends with `Sync`, because poolers count those.
+//!
 //! SECURITY: a value is never part of a statement's text, and the server refuses a text with a second statement.
+
+use std::{sync::Arc, time::Duration};
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use caxton_egress::FailureKind;
@@ -24,6 +28,8 @@ pub struct Rows {
     pub(super) rows: Vec<Bytes>,
     /// The rows that it has returned or changed.
     pub count: u64,
+    /// Whether its command tag reports changed rows.
+    pub(super) is_change: bool,
     /// The ids of the types of a described statement's parameters.
     pub(super) parameter_types: Vec<u32>,
 }
@@ -44,6 +50,13 @@ impl Rows {
         })
     }
 
+    /// What it costs in memory.
+    pub(super) fn bytes(&self) -> usize {
+        let rows = self.rows.iter().map(Bytes::len);
+        let columns = self.columns.iter().map(|(name, _)| name.len());
+        rows.chain(columns).map(|bytes| bytes + ITEM_BYTES).sum()
+    }
+
     /// A value of the first row, unless it is null.
     #[must_use]
     pub fn text(&self, column: usize) -> Option<&str> {
@@ -55,6 +68,8 @@ pub struct Connection {
     pub(crate) wire: Wire,
     /// Batches that were sent and whose replies will be discarded.
     unread: usize,
+    /// The statement with which each batch begins, and whether the open batch has it.
+    prelude: Option<(Arc<str>, bool)>,
 }
 
 impl std::fmt::Debug for Connection {
@@ -111,7 +126,21 @@ fn columns(mut body: &[u8]) -> Result<Vec<(String, u32)>, Error> {
 
 impl Connection {
     pub(super) const fn new(wire: Wire) -> Self {
-        Self { wire, unread: 0 }
+        Self {
+            wire,
+            unread: 0,
+            prelude: None,
+        }
+    }
+
+    /// Makes each batch a transaction with this `statement_timeout` and UTF-8. Behind a pooler, a setting of the session would go to other
+    /// clients, and be missing from the next transaction.
+    pub fn set_timeout(&mut self, timeout: Duration) {
+        let sql = format!(
+            "SELECT set_config('statement_timeout', '{}', true), set_config('client_encoding', 'UTF8', true)",
+            timeout.as_millis()
+        );
+        self.prelude = Some((sql.into(), false));
     }
 
     /// Queues a message. That of the startup has no tag.
@@ -132,7 +161,12 @@ impl Connection {
         let mut head = self.wire.take(5).await?;
         let (tag, bytes) = (head.get_u8(), head.get_u32() as usize);
         let bytes = bytes.checked_sub(4).ok_or_else(Error::malformed)?;
-        if bytes > bytes_max.max(CONTROL_BYTES_MAX) {
+        // A stored result is a third larger than its JSON.
+        if bytes
+            > bytes_max
+                .saturating_add(bytes_max / 2)
+                .max(CONTROL_BYTES_MAX)
+        {
             return Err(if b"DEN".contains(&tag) {
                 Error::too_large(bytes_max)
             } else {
@@ -175,6 +209,11 @@ impl Connection {
 
     /// Queues a statement without a NUL, with at most 65,535 parameters.
     pub fn queue(&mut self, sql: &str, parameters: &[Option<&str>]) {
+        if let Some((prelude, is_queued @ false)) = &mut self.prelude {
+            *is_queued = true;
+            let prelude = Arc::clone(prelude);
+            self.queue_bounded(&prelude, &[], 0);
+        }
         self.queue_bounded(sql, parameters, 0);
     }
 
@@ -196,30 +235,17 @@ impl Connection {
     /// The server has refused one and skipped the rest, or the results exceed `bytes_max`.
     pub async fn results(&mut self, bytes_max: usize) -> Result<Vec<Rows>, Error> {
         self.put(Some(b'S'), |_| {});
+        let has_prelude =
+            (self.prelude.as_mut()).is_some_and(|(_, is_queued)| std::mem::take(is_queued));
         self.discard_unread().await?;
-        self.batch(bytes_max, 0).await
-    }
-
-    /// [`Self::results`] for so many `statements` of an open transaction, followed by the value of a function without arguments. The
-    /// server neither parses nor plans that call, and ends the batch after it.
-    pub(super) async fn results_with_call(
-        &mut self,
-        statements: usize,
-        function: u32,
-        bytes_max: usize,
-    ) -> Result<Vec<Rows>, Error> {
-        self.put(Some(b'F'), |output| {
-            output.put_u32(function);
-            output.put_bytes(0, 6);
-        });
-        self.discard_unread().await?;
-        self.batch(bytes_max, statements).await
+        let all = self.batch(bytes_max).await?;
+        Ok(all.into_iter().skip(has_prelude.into()).collect())
     }
 
     async fn discard_unread(&mut self) -> Result<(), Error> {
         while self.unread > 0 {
             // SECURITY: a connection that could not be reset is not used.
-            self.batch(CONTROL_BYTES_MAX, 0)
+            self.batch(CONTROL_BYTES_MAX)
                 .await
                 .map_err(|error| match error {
                     Error::Refused(Refusal { message, .. }) => Error::Broken(message),
@@ -230,8 +256,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Reads one batch. If one of its first `before_call` statements is refused, the server skips the call, and waits for a `Sync`.
-    async fn batch(&mut self, bytes_max: usize, before_call: usize) -> Result<Vec<Rows>, Error> {
+    /// Reads one batch.
+    async fn batch(&mut self, bytes_max: usize) -> Result<Vec<Rows>, Error> {
         let (mut all, mut current, mut refused, mut used) = (Vec::new(), Rows::default(), None, 0);
         loop {
             let (tag, body) = self.message(bytes_max).await?;
@@ -246,11 +272,6 @@ impl Connection {
                         ..Rows::default()
                     });
                 }
-                // The value of a call, as a row with one column.
-                b'V' => all.push(Rows {
-                    rows: vec![[&[0, 1], &*body].concat().into()],
-                    ..Rows::default()
-                }),
                 // Complete, empty, or stopped at its number of rows.
                 b'C' | b'I' | b's' => {
                     let words = take_text(&mut &*body).unwrap_or_default();
@@ -259,15 +280,14 @@ impl Connection {
                         .next()
                         .and_then(|count| count.parse().ok());
                     current.count = count.unwrap_or(current.rows.len() as u64);
+                    let verb = words.split(' ').next().unwrap_or_default();
+                    current.is_change = current.count > 0
+                        && ["INSERT", "UPDATE", "DELETE", "MERGE"].contains(&verb);
                     all.push(std::mem::take(&mut current));
                 }
                 b'E' => match refusal(&body) {
                     (refusal, true) => return Err(Error::Broken(refusal.message)),
-                    (refusal, false) => {
-                        if refused.replace(refusal).is_none() && all.len() < before_call {
-                            self.put(Some(b'S'), |_| {});
-                        }
-                    }
+                    (refusal, false) => refused = Some(refusal),
                 },
                 b'Z' => return refused.map_or(Ok(all), |refusal| Err(Error::Refused(refusal))),
                 b'G' | b'H' | b'W' => {

@@ -6,13 +6,12 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::{
     connection::{Connection, put_text, refusal},
-    scram::Scram,
+    scram::{Scram, end_point},
 };
 use crate::{location::Location, outcome::Error, wire::Wire};
 
 const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 0x04, 0xd2, 0x16, 0x2f];
 const PROTOCOL_VERSION: u32 = 3 << 16;
-const MECHANISM: &str = "SCRAM-SHA-256";
 /// Of each message of the login.
 const BYTES_MAX: usize = 4_096;
 
@@ -24,7 +23,15 @@ fn denied(reason: &str) -> Error {
 async fn secured(client: &Client, mut stream: Stream, host: &str) -> Result<Stream, Error> {
     stream.write_all(&SSL_REQUEST).await?;
     match stream.read_u8().await? {
-        b'S' => Ok(client.secure(stream, host).await?),
+        b'S' => client.secure(stream, host).await.map_err(|failure| {
+            let is_of_name = failure.reason.contains("not valid for name");
+            let remedy = if is_of_name {
+                "; the node treats each `sslmode` with TLS as `verify-full`, so the URL needs a name in the certificate"
+            } else {
+                ""
+            };
+            failure.kind.because(format!("{failure}{remedy}")).into()
+        }),
         b'N' => Err(denied(
             "the server does not offer TLS: turn it on there, or add `?sslmode=disable` to the URL",
         )),
@@ -48,23 +55,31 @@ impl Connection {
                 .await
                 .map_err(Error::of_login)?;
         }
+        let certificate = stream.peer_certificate().filter(|_| url.is_bound);
+        let binding = certificate
+            .map(end_point)
+            .transpose()
+            .map_err(Error::of_login)?;
         let mut connection = Self::new(Wire::new(stream));
         connection
-            .log_in(url, password)
+            .log_in(url, password, binding)
             .await
             .map_err(Error::of_login)?;
         connection.wire.traffic = (0, 0);
         Ok(connection)
     }
 
-    async fn log_in(&mut self, url: &Location, password: Option<&[u8]>) -> Result<(), Error> {
+    async fn log_in(
+        &mut self,
+        url: &Location,
+        password: Option<&[u8]>,
+        binding: Option<Vec<u8>>,
+    ) -> Result<(), Error> {
         let settings = [
             ("user", url.user.as_str()),
             ("database", url.database.as_str()),
             ("application_name", "caxton"),
             ("client_encoding", "UTF8"),
-            ("DateStyle", "ISO"),
-            ("TimeZone", "UTC"),
         ];
         self.put(None, |output| {
             output.put_u32(PROTOCOL_VERSION);
@@ -79,7 +94,20 @@ impl Connection {
         });
         let password =
             || password.ok_or_else(|| denied("the server asks for a password, and none is set"));
+        let scram = Scram::new(binding)?;
         match self.authentication().await? {
+            (10, mechanisms)
+                if mechanisms
+                    .split(|byte| *byte == 0)
+                    .any(|name| name == scram.mechanism().as_bytes()) =>
+            {
+                self.scram(scram, password()?).await?
+            }
+            _ if url.is_bound => {
+                return Err(denied(
+                    "the server logs in without channel binding, which the URL requires",
+                ));
+            }
             (0, _) => {}
             (3, _) if url.is_tls => {
                 let password = password()?;
@@ -87,13 +115,6 @@ impl Connection {
                     output.extend(password.iter().chain(&[0]))
                 });
                 self.expect(0).await?;
-            }
-            (10, mechanisms)
-                if mechanisms
-                    .split(|byte| *byte == 0)
-                    .any(|name| name == MECHANISM.as_bytes()) =>
-            {
-                self.scram(password()?).await?
             }
             _ => {
                 return Err(denied(
@@ -105,11 +126,10 @@ impl Connection {
         Ok(())
     }
 
-    async fn scram(&mut self, password: &[u8]) -> Result<(), Error> {
-        let scram = Scram::new()?;
+    async fn scram(&mut self, scram: Scram, password: &[u8]) -> Result<(), Error> {
         let first = scram.first();
         self.put(Some(b'p'), |output| {
-            put_text(output, MECHANISM);
+            put_text(output, scram.mechanism());
             output.put_u32(u32::try_from(first.len()).unwrap_or_default());
             output.put_slice(first.as_bytes());
         });

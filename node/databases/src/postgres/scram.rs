@@ -1,4 +1,4 @@
-//! The client of SCRAM-SHA-256 (RFC 5802 and 7677), without channel binding. A password is used as it is, without `SASLprep`.
+//! The client of SCRAM-SHA-256 (RFC 5802 and 7677), with the channel binding `tls-server-end-point` (RFC 5929).
 
 use std::num::NonZeroU32;
 
@@ -16,6 +16,25 @@ pub(super) struct Scram {
     /// PostgreSQL takes the user from the startup message.
     user: &'static str,
     nonce: String,
+    /// The [`end_point`] of the connection, if the login is bound to it.
+    binding: Option<Vec<u8>>,
+}
+
+/// The hash of a server's certificate, with the function of its signature (RFC 5929, section 4.1).
+pub(super) fn end_point(certificate: &[u8]) -> Result<Vec<u8>, Error> {
+    let (_, parsed) =
+        x509_parser::parse_x509_certificate(certificate).map_err(|_invalid| Error::malformed())?;
+    // With RSA, and with ECDSA.
+    let function = match &*parsed.signature_algorithm.algorithm.to_id_string() {
+        "1.2.840.113549.1.1.11" | "1.2.840.10045.4.3.2" => &digest::SHA256,
+        "1.2.840.113549.1.1.12" | "1.2.840.10045.4.3.3" => &digest::SHA384,
+        "1.2.840.113549.1.1.13" | "1.2.840.10045.4.3.4" => &digest::SHA512,
+        _ => {
+            let reason = "the signature of the server's certificate permits no channel binding: omit `channel_binding`";
+            return Err(FailureKind::Denied.because(reason).into());
+        }
+    };
+    Ok(digest::digest(function, certificate).as_ref().to_vec())
 }
 
 fn signed(key: &[u8], text: &str) -> hmac::Tag {
@@ -23,14 +42,29 @@ fn signed(key: &[u8], text: &str) -> hmac::Tag {
 }
 
 impl Scram {
-    pub(super) fn new() -> Result<Self, Error> {
+    pub(super) fn new(binding: Option<Vec<u8>>) -> Result<Self, Error> {
         let mut nonce = [0; 18];
         rand::fill(&mut nonce)
             .map_err(|_error| FailureKind::Failed.because("the system has no random numbers"))?;
         Ok(Self {
             user: "",
             nonce: STANDARD.encode(nonce),
+            binding,
         })
+    }
+
+    pub(super) const fn mechanism(&self) -> &'static str {
+        match self.binding {
+            Some(_) => "SCRAM-SHA-256-PLUS",
+            None => "SCRAM-SHA-256",
+        }
+    }
+
+    const fn header(&self) -> &'static str {
+        match self.binding {
+            Some(_) => "p=tls-server-end-point,,",
+            None => "n,,",
+        }
     }
 
     fn bare(&self) -> String {
@@ -38,7 +72,7 @@ impl Scram {
     }
 
     pub(super) fn first(&self) -> String {
-        format!("n,,{}", self.bare())
+        format!("{}{}", self.header(), self.bare())
     }
 
     /// The client's last message, and the one that the server must answer with.
@@ -67,6 +101,12 @@ impl Scram {
                 ))
                 .into());
         }
+        // As in PostgreSQL, a password that `SASLprep` refuses is used as it is.
+        let prepared = str::from_utf8(password)
+            .ok()
+            .and_then(|text| stringprep::saslprep(text).ok());
+        let prepared = prepared.map(|text| Zeroizing::new(text.into_owned()));
+        let password = prepared.as_ref().map_or(password, |text| text.as_bytes());
         let mut salted = Zeroizing::new([0; 32]);
         pbkdf2::derive(
             pbkdf2::PBKDF2_HMAC_SHA256,
@@ -75,7 +115,12 @@ impl Scram {
             password,
             &mut *salted,
         );
-        let unsigned = format!("c=biws,r={nonce}");
+        let channel = [
+            self.header().as_bytes(),
+            self.binding.as_deref().unwrap_or_default(),
+        ]
+        .concat();
+        let unsigned = format!("c={},r={nonce}", STANDARD.encode(channel));
         let exchange = format!("{},{challenge},{unsigned}", self.bare());
         let key = signed(&*salted, "Client Key");
         let signature = signed(
@@ -106,6 +151,7 @@ mod tests {
         let scram = Scram {
             user: "user",
             nonce: "rOprNGfwEbeRWgbNEkqO".to_owned(),
+            binding: None,
         };
         scram.proof(
             format!("r={nonce},s=W22ZaJ0SNY7soEsUEjb6gQ==,i={iterations}").as_bytes(),

@@ -1,24 +1,28 @@
 //! The transaction of an agent's call.
 //!
 //! ```text
-//! 1  BEGIN, the timeouts, the statements, and a question: has this transaction written, and has this call a stored result?
-//! 2  only after a write: INSERT the result under the call's key, COMMIT, DISCARD ALL
-//!    otherwise, without waiting: COMMIT, DISCARD ALL
+//! 1  BEGIN, the settings, the statements, and a question: has this transaction written, and has this call a stored result?
+//! 2  after a write INSERT the result under the call's key; then COMMIT, DISCARD ALL
 //! ```
 //!
 //! A repeated call runs its statements again, finds the stored result, and rolls back. If the first one is still in progress, the
-//! primary key lets only one of them commit. So a read takes one round trip, and a write two.
+//! primary key lets only one of them commit.
+//!
+//! INVARIANT: behind a pooler each transaction may have another connection to the server. So none depends on an earlier one, and its
+//! reset is in the batch that ends it.
 
 use caxton_egress::{CallFailure, FailureKind};
 
 use super::{
     connection::{Connection, Rows},
+    lists::ListForms,
     statement::Statement,
-    values::results_json,
+    stored::ResultKeys,
+    values::{ListForm, Parameter, results_json},
 };
 use crate::{
     database::Once,
-    outcome::{Error, Refusal},
+    outcome::{Error, READ_ONLY, Refusal},
     settings::Settings,
 };
 
@@ -26,7 +30,18 @@ const VERSION_MIN: u32 = 140_000;
 const OWN_BYTES_MAX: usize = 1 << 20;
 const FIND_TABLE: &str = "SELECT current_setting('server_version_num'), (SELECT relnamespace::regnamespace || '.caxton_calls' \
     FROM pg_class WHERE oid = to_regclass('caxton_calls') AND has_table_privilege(oid, 'SELECT')), \
-    to_regproc('pg_catalog.pg_current_xact_id_if_assigned')::oid";
+    EXISTS (SELECT FROM pg_catalog.pg_foreign_table)";
+/// How values are read and printed, whatever the server's defaults are. `ISO` keeps its order of day and month for input.
+const FORMATS: [&str; 5] = [
+    "SET LOCAL client_encoding = 'UTF8'",
+    "SET LOCAL TimeZone = 'UTC'",
+    "SET LOCAL DateStyle = 'ISO'",
+    "SET LOCAL extra_float_digits = 3",
+    "SET LOCAL bytea_output = 'hex'",
+];
+/// A write to a foreign table gives the local transaction no id, only this lock. Reading all locks is slow, so it is asked only where needed.
+const OR_FOREIGN_WRITE: &str = " OR EXISTS (SELECT FROM pg_catalog.pg_locks JOIN pg_catalog.pg_foreign_table ON ftrelid = relation \
+    WHERE pid = pg_catalog.pg_backend_pid() AND mode IN ('RowExclusiveLock', 'AccessExclusiveLock'))";
 const CREATE_TABLE: [&str; 2] = [
     "CREATE TABLE caxton_calls (key uuid PRIMARY KEY, result text NOT NULL, expires_at timestamptz NOT NULL)",
     "CREATE INDEX ON caxton_calls (expires_at)",
@@ -39,14 +54,29 @@ const OWN_ROLE: &str = "RESET ROLE";
 const PURGE_EVERY: u32 = 64;
 /// The code of a result with another number of rows than `expect_rows`.
 const UNEXPECTED_ROWS: &str = "unexpected-rows";
+/// The SQLSTATE for a list where none is taken.
+const DATATYPE_MISMATCH: &str = "42804";
 
 pub(crate) struct Session {
     pub(crate) connection: Connection,
     /// The table of results with its schema, because a statement can change `search_path`. The error is the reason if it is missing.
     table: Result<String, String>,
     writes: u32,
-    /// The id of the function that returns null unless the transaction has written.
-    has_written: u32,
+    has_foreign_tables: bool,
+    lists: ListForms,
+}
+
+/// Two columns with the stored result of a call: the encrypted one for the row `$1`, and the plain one that 0.2 has stored under the call's key, `$2`.
+fn lookup(table: &str) -> String {
+    format!(
+        "(SELECT result FROM {table} WHERE key = $1), (SELECT result FROM {table} WHERE key = $2)"
+    )
+}
+
+/// The result in the second and third column of a row, which are those of [`lookup`].
+fn stored_in(row: &Rows, keys: &ResultKeys) -> Result<Option<String>, Error> {
+    let sealed = row.text(1).map(|stored| keys.open(stored)).transpose()?;
+    Ok(sealed.or_else(|| row.text(2).map(str::to_owned)))
 }
 
 fn is_refused<T>(result: Result<T, Error>) -> Result<Result<T, Refusal>, Error> {
@@ -66,7 +96,8 @@ impl Session {
             connection,
             table: Err(String::new()),
             writes: 0,
-            has_written: 0,
+            has_foreign_tables: false,
+            lists: ListForms::default(),
         };
         session.find_table().await.map_err(Error::of_login)?;
         if session.table.is_err() && !settings.read_only {
@@ -106,8 +137,7 @@ impl Session {
                 .because("the server is older than PostgreSQL 14")
                 .into());
         }
-        let function = found.text(2).and_then(|id| id.parse().ok());
-        self.has_written = function.ok_or_else(Error::malformed)?;
+        self.has_foreign_tables = found.text(2) == Some("t");
         if let Some(table) = found.text(1) {
             self.table = Ok(table.to_owned());
         }
@@ -159,27 +189,27 @@ impl Session {
         bytes_max: usize,
     ) -> Result<String, Error> {
         let table = self.table.clone().ok().filter(|_| !settings.read_only);
-        let outcome = match is_refused(
-            self.transaction(settings, statements, table.as_deref(), once, bytes_max)
-                .await,
-        )? {
-            Ok(results) => Ok(results),
-            Err(refusal) => {
-                self.end("ROLLBACK");
-                // The earlier write of this call may be the cause, as of a duplicate key. Or only the reset was refused.
-                let stored = match &table {
-                    Some(table) => {
-                        let sql = format!("SELECT result FROM {table} WHERE key = $1");
-                        self.one(&sql, &[Some(once.key)], bytes_max)
-                            .await
-                            .map_err(unknown_outcome)?
-                            .text(0)
-                            .map(str::to_owned)
-                    }
-                    None => None,
-                };
-                self.end(RESET);
-                stored.ok_or(Error::Refused(refusal))
+        let made = self.transaction(settings, statements, table.as_deref(), once, bytes_max);
+        let outcome = match (is_refused(made.await)?, &table) {
+            (Ok(results), _) => Ok(results),
+            (Err(refusal), None) => {
+                self.roll_back();
+                Err(Error::Refused(refusal))
+            }
+            // The earlier write of this call may be the cause, as of a duplicate key. Or only the reset was refused.
+            (Err(refusal), Some(table)) => {
+                let keys = ResultKeys::of(once.key);
+                for sql in [
+                    "ROLLBACK",
+                    RESET,
+                    "SELECT set_config('client_encoding', 'UTF8', true)",
+                ] {
+                    self.connection.queue(sql, &[]);
+                }
+                let sql = format!("SELECT NULL, {}", lookup(table));
+                let parameters = [Some(&*keys.row), Some(once.key)];
+                let found = self.one(&sql, &parameters, bytes_max).await;
+                stored_in(&found.map_err(unknown_outcome)?, &keys)?.ok_or(Error::Refused(refusal))
             }
         };
         // The outcome stands if this fails, and the next call finds the connection broken.
@@ -187,14 +217,72 @@ impl Session {
         outcome
     }
 
-    fn end(&mut self, sql: &str) {
-        self.connection.queue(sql, &[]);
+    /// Does not wait for the server.
+    fn roll_back(&mut self) {
+        self.connection.queue("ROLLBACK", &[]);
+        self.connection.queue(RESET, &[]);
         self.connection.end_unread();
     }
 
-    fn end_without_write(&mut self, verb: &str) {
-        self.connection.queue(verb, &[]);
-        self.end(RESET);
+    /// Returns the number of these statements.
+    fn queue_begin(&mut self, settings: &Settings) -> usize {
+        let (begin, idle_ms) = if settings.read_only {
+            ("BEGIN READ ONLY", 0)
+        } else {
+            ("BEGIN", settings.timeout_ms.max(1_000))
+        };
+        let timeouts = [
+            format!("SET LOCAL statement_timeout = {}", settings.timeout_ms),
+            // Releases its locks if this node stalls before the commit.
+            format!("SET LOCAL idle_in_transaction_session_timeout = {idle_ms}"),
+        ];
+        let timeouts = timeouts
+            .iter()
+            .take(1 + usize::from(idle_ms > 0))
+            .map(String::as_str);
+        let all = [begin].into_iter().chain(FORMATS).chain(timeouts);
+        all.map(|sql| self.connection.queue(sql, &[])).count()
+    }
+
+    /// Queues the statements. Returns the results of what had to run meanwhile.
+    async fn queue_statements(
+        &mut self,
+        statements: &[Statement],
+        rows_max: u64,
+        bytes_max: usize,
+    ) -> Result<Vec<Rows>, Error> {
+        let rows_max = u32::try_from(rows_max + 1).unwrap_or(u32::MAX);
+        let (mut results, mut forms, mut described) = (Vec::new(), Vec::new(), None);
+        for (number, statement) in (1..).zip(statements) {
+            let lists = Vec::from_iter(statement.parameters.iter().map(Parameter::is_list));
+            // Many rows are inserted by the same statement, one after the other.
+            if lists.contains(&true) && described.as_ref() != Some(&(&statement.sql, lists.clone()))
+            {
+                let found = self
+                    .lists
+                    .of(&mut self.connection, statement, &mut results, bytes_max);
+                forms = found.await?;
+            }
+            described = Some((&statement.sql, lists));
+            let forms = forms
+                .iter()
+                .copied()
+                .chain(std::iter::repeat(ListForm::None));
+            let texts = statement
+                .parameters
+                .iter()
+                .zip(forms)
+                .map(|(value, form)| value.text(form));
+            let parameters = texts.collect::<Result<Vec<_>, _>>().map_err(|reason| {
+                Error::Refused(Refusal::new(
+                    DATATYPE_MISMATCH,
+                    &format!("statement {number}: {reason}"),
+                ))
+            })?;
+            self.connection
+                .queue_bounded(&statement.sql, &parameters, rows_max);
+        }
+        Ok(results)
     }
 
     /// After a refusal the transaction may still be open, and the connection is not reset.
@@ -206,68 +294,52 @@ impl Session {
         once: Once<'_>,
         bytes_max: usize,
     ) -> Result<String, Error> {
-        let connection = &mut self.connection;
-        connection.queue(
-            if settings.read_only {
-                "BEGIN READ ONLY"
-            } else {
-                "BEGIN"
-            },
-            &[],
-        );
-        connection.queue(
-            &format!("SET LOCAL statement_timeout = {}", settings.timeout_ms),
-            &[],
-        );
-        if !settings.read_only {
-            // Releases its locks if this node stalls before the commit.
-            connection.queue(
-                &format!(
-                    "SET LOCAL idle_in_transaction_session_timeout = {}",
-                    settings.timeout_ms.max(1_000)
-                ),
-                &[],
-            );
-        }
-        let rows_max = u32::try_from(settings.rows_max + 1).unwrap_or(u32::MAX);
-        for statement in statements {
-            let parameters: Vec<_> = statement.parameters.iter().map(Option::as_deref).collect();
-            connection.queue_bounded(&statement.sql, &parameters, rows_max);
-        }
-        // With `BEGIN` and the timeouts.
-        let first = 2 + usize::from(!settings.read_only);
-        let end = first + statements.len();
-        let all = if let Some(table) = table.filter(|_| !once.is_first) {
-            let question = format!(
-                "SELECT pg_catalog.pg_current_xact_id_if_assigned(), (SELECT result FROM {table} WHERE key = $1)"
-            );
-            connection.queue(OWN_ROLE, &[]);
-            connection.queue(&question, &[Some(once.key)]);
-            connection.results(bytes_max).await?
+        let (first, keys) = (self.queue_begin(settings), ResultKeys::of(once.key));
+        let mut all = self
+            .queue_statements(statements, settings.rows_max, bytes_max)
+            .await?;
+        let foreign = if self.has_foreign_tables {
+            OR_FOREIGN_WRITE
         } else {
-            (connection.results_with_call(end, self.has_written, bytes_max)).await?
+            ""
         };
+        let question =
+            format!("SELECT pg_catalog.pg_current_xact_id_if_assigned() IS NOT NULL{foreign}");
+        if let Some(table) = table.filter(|_| !once.is_first) {
+            self.connection.queue(OWN_ROLE, &[]);
+            let question = format!("{question}, {}", lookup(table));
+            self.connection
+                .queue(&question, &[Some(&keys.row), Some(once.key)]);
+        } else {
+            self.connection.queue(&question, &[]);
+        }
+        all.extend(self.connection.results(bytes_max).await?);
         let (state, all) = all.split_last().ok_or_else(Error::malformed)?;
-        let results = all.get(first..end).ok_or_else(Error::malformed)?;
-        if let Some(stored) = state.text(1) {
-            self.end_without_write("ROLLBACK");
-            return Ok(stored.to_owned());
+        let results = all
+            .get(first..first + statements.len())
+            .ok_or_else(Error::malformed)?;
+        if let Some(stored) = stored_in(state, &keys)? {
+            self.roll_back();
+            return Ok(stored);
         }
         check_rows(statements, results, settings.rows_max)?;
         let json = results_json(results, bytes_max)?;
-        match (state.text(0), table) {
-            (None, _) if settings.read_only => self.end_without_write("ROLLBACK"),
-            (None, _) => self.end_without_write("COMMIT"),
-            (Some(_), Some(table)) => self.commit(table, &json, once).await?,
+        let has_written =
+            state.text(0) != Some("f") || results.iter().any(|result| result.is_change);
+        match (has_written, table) {
+            (false, _) if settings.read_only => self.roll_back(),
+            // This commit can fail too, such as that of a `NOTIFY` or of a serializable read.
+            (false, _) => self.commit().await?,
+            (true, Some(table)) => self.commit_with(table, &keys, &json, once).await?,
             // SECURITY: a statement can lift `READ ONLY`, but nothing is committed.
-            (Some(_), None) if settings.read_only => {
+            (true, None) if settings.read_only => {
                 return Err(Error::Refused(Refusal::new(
-                    "25006",
+                    READ_ONLY,
                     "the database is read-only for agents",
                 )));
             }
             // The connection is dropped, so that the next one looks for the table again.
-            (Some(_), None) => {
+            (true, None) => {
                 return Err(FailureKind::Denied
                     .because(self.obstacle().unwrap_or_default())
                     .into());
@@ -276,30 +348,45 @@ impl Session {
         Ok(json)
     }
 
-    async fn commit(&mut self, table: &str, json: &str, once: Once<'_>) -> Result<(), Error> {
+    async fn commit(&mut self) -> Result<(), Error> {
+        self.connection.queue("COMMIT", &[]);
+        self.connection.queue(RESET, &[]);
+        self.connection.results(OWN_BYTES_MAX).await.map(drop)
+    }
+
+    /// Commits a write together with its result.
+    async fn commit_with(
+        &mut self,
+        table: &str,
+        keys: &ResultKeys,
+        json: &str,
+        once: Once<'_>,
+    ) -> Result<(), Error> {
         let insert =
             format!("INSERT INTO {table} VALUES ($1, $2, now() + $3 * interval '1 second')");
+        let sealed = keys.seal(json)?;
         self.connection.queue(OWN_ROLE, &[]);
         self.connection.queue(
             &insert,
             &[
-                Some(once.key),
-                Some(json),
+                Some(&keys.row),
+                Some(&sealed),
                 Some(&once.kept_for.as_secs().to_string()),
             ],
         );
-        self.connection.queue("COMMIT", &[]);
-        self.connection.queue(RESET, &[]);
-        self.connection.results(OWN_BYTES_MAX).await?;
+        // After a failed `COMMIT` a pooler would take the connection back before its reset.
+        self.connection.queue("SET CONSTRAINTS ALL IMMEDIATE", &[]);
+        self.commit().await?;
         if self.writes.is_multiple_of(PURGE_EVERY) {
             let expired = format!(
                 "SELECT key FROM {table} WHERE expires_at < now() LIMIT {}",
                 4 * PURGE_EVERY
             );
             // A refusal only leaves them to the next time.
-            self.end(&format!(
+            self.connection.queue(&format!(
                 "DO $$ BEGIN SET LOCAL lock_timeout = 100; DELETE FROM {table} WHERE key = ANY (ARRAY ({expired})); EXCEPTION WHEN OTHERS THEN END $$"
-            ));
+            ), &[]);
+            self.connection.end_unread();
         }
         self.writes = self.writes.wrapping_add(1);
         Ok(())

@@ -2,6 +2,8 @@
 //!
 //! This keeps a call one transaction. It is no access control: the privileges of the database's user are.
 
+use super::values::Parameter;
+
 /// The protocol counts them in 16 bits.
 pub(crate) const PARAMETERS_MAX: usize = u16::MAX as usize;
 /// The first words of the statements that end or nest a transaction. `PREPARE TRANSACTION` is one of them.
@@ -20,8 +22,7 @@ const OF_TRANSACTIONS: [&str; 9] = [
 #[derive(Debug)]
 pub(crate) struct Statement {
     pub(crate) sql: String,
-    /// As text.
-    pub(crate) parameters: Vec<Option<String>>,
+    pub(crate) parameters: Vec<Parameter>,
     /// The transaction is rolled back unless it returns or changes so many rows.
     pub(crate) expected_rows: Option<u64>,
 }

@@ -12,9 +12,57 @@ const DIMENSIONS_MAX: usize = 6;
 /// JavaScript would round a larger integer.
 const SAFE_INTEGER_MAX: u64 = (1 << 53) - 1;
 
-/// The text of a parameter; `None` for null. A number keeps its digits, an array becomes one of PostgreSQL, and an object stays JSON.
-pub(crate) fn parameter_text(value: &RawValue) -> Result<Option<String>, String> {
-    text_within(value, DIMENSIONS_MAX)
+/// A value for a statement.
+#[derive(Debug)]
+pub(crate) enum Parameter {
+    /// `None` for null.
+    Text(Option<String>),
+    /// Only the type of its place decides between the two texts.
+    List {
+        json: String,
+        /// Or why it is no array.
+        array: Result<String, String>,
+    },
+}
+
+/// How a type takes a list.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum ListForm {
+    Array,
+    Json,
+    None,
+}
+
+impl Parameter {
+    /// A number keeps its digits, and an object stays JSON.
+    pub(crate) fn parse(value: &RawValue) -> Result<Self, String> {
+        let text = text_within(value, DIMENSIONS_MAX);
+        if !value.get().starts_with('[') {
+            return text.map(Self::Text);
+        }
+        Ok(Self::List {
+            json: value.get().to_owned(),
+            array: text.map(Option::unwrap_or_default),
+        })
+    }
+
+    pub(super) const fn is_list(&self) -> bool {
+        matches!(self, Self::List { .. })
+    }
+
+    /// The text for the server.
+    pub(super) fn text(&self, form: ListForm) -> Result<Option<&str>, &str> {
+        match (self, form) {
+            (Self::Text(text), _) => Ok(text.as_deref()),
+            (Self::List { json, .. }, ListForm::Json) => Ok(Some(json)),
+            (Self::List { array, .. }, ListForm::Array) => {
+                array.as_deref().map(Some).map_err(String::as_str)
+            }
+            (Self::List { .. }, ListForm::None) => Err(
+                "only an array, `json` or `jsonb` takes a list: cast the parameter to one of them, or pass a text",
+            ),
+        }
+    }
 }
 
 fn text_within(value: &RawValue, dimensions: usize) -> Result<Option<String>, String> {
@@ -67,7 +115,9 @@ fn push_value(json: &mut String, type_id: u32, value: Option<&[u8]>) {
                     .parse::<u64>()
                     .is_ok_and(|number| number <= SAFE_INTEGER_MAX)
         }
-        // json, jsonb, real, double precision
+        // real, double precision: without a point, Python and Rust would read an integer.
+        700 | 701 if is_json() && !text.contains(['.', 'e']) => return json.extend([&text, ".0"]),
+        // json, jsonb
         114 | 3_802 | 700 | 701 => is_json(),
         _ => false,
     };
@@ -125,7 +175,8 @@ mod tests {
     use super::*;
 
     fn text(json: &str) -> Result<Option<String>, String> {
-        parameter_text(serde_json::from_str(json).unwrap())
+        let parameter = Parameter::parse(serde_json::from_str(json).unwrap())?;
+        Ok(parameter.text(ListForm::Array)?.map(str::to_owned))
     }
 
     #[test]

@@ -8,22 +8,31 @@ use crate::{database::Once, outcome::Error};
 
 /// `ARGV` has the seconds for which the results are kept, and then each command behind its number of words. Redis undoes nothing, so
 /// the results are also stored if a command after the first has failed.
+///
+/// Lua rounds an integer beyond 2⁵³, so such a counter is read again as a text.
 const SCRIPT: &str = "local kept = KEYS[1] and redis.call('GET', KEYS[1])
 if kept then return cmsgpack.unpack(kept) end
 local results, at = {}, 2
 while at <= #ARGV do
   local words = tonumber(ARGV[at])
   local result = redis.pcall(unpack(ARGV, at + 1, at + words))
+  local is_first, name = at == 2, ARGV[at + 1]
+  if type(result) == 'number' and math.abs(result) >= 2^53 then
+    is_first = false
+    if name == 'HINCRBY' then result = redis.pcall('HGET', ARGV[at + 2], ARGV[at + 3])
+    elseif name:find('^[ID][NE]CR') then result = redis.pcall('GET', ARGV[at + 2])
+    else result = {err = 'ROUNDED ' .. name .. ' has taken effect, but its reply is too large an integer for a script of Redis'} end
+  end
   results[#results + 1] = result
   if type(result) == 'table' and result.err then
-    if at == 2 then return results end
+    if is_first then return results end
     break
   end
   at = at + words + 1
 end
 if KEYS[1] then redis.call('SET', KEYS[1], cmsgpack.pack(results), 'EX', ARGV[1]) end
 return results";
-const KEY_PREFIX: &str = "caxton:call:";
+pub(super) const KEY_PREFIX: &str = "caxton:call:";
 /// Fails unless the user may use the keys of results.
 const PROBE: &str = "redis.call('GET', KEYS[1]) return redis.call('SET', KEYS[1], '', 'PX', 1)";
 

@@ -5,6 +5,7 @@ use caxton_egress::{CallFailure, FailureKind};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
+use super::call::KEY_PREFIX;
 use crate::settings::Settings;
 
 /// Lua passes at most 8,000 values to a function.
@@ -13,7 +14,7 @@ const WORDS_MAX: usize = 7_000;
 /// The commands for data that only read. `KEYS` is not among them, because it blocks the server.
 const READS: &str = "BITCOUNT BITPOS EXISTS EXPIRETIME GEODIST GEOHASH GEOPOS GEOSEARCH GET GETBIT GETRANGE HEXISTS HGET HGETALL HKEYS \
     HLEN HMGET HRANDFIELD HSCAN HSTRLEN HVALS LINDEX LLEN LPOS LRANGE MGET PFCOUNT PING PTTL SCAN SCARD SDIFF SINTER SINTERCARD \
-    SISMEMBER SMEMBERS SMISMEMBER SRANDMEMBER SSCAN STRLEN SUNION TTL TYPE XLEN XPENDING XRANGE XREVRANGE ZCARD ZCOUNT ZDIFF ZINTER \
+    SISMEMBER SMEMBERS SMISMEMBER SRANDMEMBER SSCAN STRLEN SUNION TTL TYPE XLEN XPENDING XRANGE XREAD XREVRANGE ZCARD ZCOUNT ZDIFF ZINTER \
     ZLEXCOUNT ZMSCORE ZRANDMEMBER ZRANGE ZRANGEBYLEX ZRANGEBYSCORE ZRANK ZREVRANGE ZREVRANGEBYSCORE ZREVRANK ZSCAN ZSCORE ZUNION";
 /// Those that write. `COPY` and `MOVE` are not among them, because they reach other databases of the server.
 const WRITES: &str = "APPEND DECR DECRBY DEL EXPIRE EXPIREAT GEOADD GETDEL GETEX GETSET HDEL HINCRBY HINCRBYFLOAT HMSET HSET HSETNX INCR \
@@ -100,6 +101,16 @@ pub(crate) fn permitted(settings: &Settings, words: &[&RawValue]) -> Result<Comm
     if check_listed(&command.name, false).is_err() && !is_among(NEVER, &command.name) {
         return Err(FailureKind::Invalid
             .because("the first word is the name of the command: pass each argument on its own"));
+    }
+    // SECURITY: these keys have the results of other agents' calls.
+    if command
+        .arguments
+        .iter()
+        .any(|word| word.starts_with(KEY_PREFIX.as_bytes()))
+    {
+        return Err(FailureKind::Denied.because(format!(
+            "words that begin with `{KEY_PREFIX}` are reserved for the node"
+        )));
     }
     let is_listed = if settings.commands.is_empty() {
         command.only_reads() || is_among(WRITES, &command.name)

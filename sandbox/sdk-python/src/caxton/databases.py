@@ -94,7 +94,14 @@ def _parameter(value: object) -> Any:
     if value is None or isinstance(value, (str, int, float)):
         return value
     # By name, so that a program need not contain these modules.
-    if {kind.__name__ for kind in type(value).__mro__} & {"date", "time", "Decimal", "UUID"}:
+    kinds = {kind.__name__ for kind in type(value).__mro__}
+    if "datetime" in kinds:
+        from datetime import UTC, datetime
+
+        # A column without a time zone would drop the offset.
+        if isinstance(value, datetime) and value.utcoffset() is not None:
+            return str(value.astimezone(UTC))
+    if kinds & {"date", "time", "Decimal", "UUID"}:
         return str(value)
     raise TypeError(f"a parameter cannot be a {type(value).__name__}")
 

@@ -55,9 +55,19 @@ def call_tool(name: str, arguments: Mapping[str, Any] | str | None = None) -> To
     return result_of(current().external.call_tool(to_text(name, "name"), arguments_text(arguments)))
 
 
+def _digits(number: str) -> str:
+    return number.lower().partition("e")[0].replace(".", "").strip("-0")
+
+
+def _exactly(number: str) -> float | str:
+    """A number that a float would round stays a text."""
+    value = float(number)
+    return value if len(number) < 16 or _digits(repr(value)) == _digits(number) else number
+
+
 def result_of(text: str) -> ToolResult:
     """The result of a tool from its JSON."""
-    result = json.loads(text)
+    result = json.loads(text, parse_float=_exactly)
     return ToolResult(result.get("content") or [], result.get("structuredContent"), result.get("isError") is True)
 
 
