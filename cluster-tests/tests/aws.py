@@ -2,7 +2,8 @@
 
 Writes FOLDER/credentials, prints its URL, and ends with its standard input. botocore verifies the signature of each request.
 Each line of input is a call of boto3, as JSON: the name of a method and its arguments. The answer is a line of JSON.
-While FOLDER/full exists, S3 refuses all data.
+While FOLDER/full exists, S3 refuses all data. While FOLDER/slow exists, the completion of an upload takes the seconds in that file, and
+its answer is lost.
 """
 
 import base64
@@ -14,6 +15,7 @@ import os
 import re
 import sys
 import threading
+import time
 import zlib
 from pathlib import Path
 
@@ -29,6 +31,7 @@ from werkzeug.wrappers import Request, Response
 SERVICE, FOLDER, REGION = sys.argv[1], Path(sys.argv[2]), "eu-central-1"
 CREDENTIALS = Credentials("AKIDTESTS", "secret/of+tests", "session-of-tests")
 MOTO, ONE_AT_A_TIME = create_backend_app(SERVICE), threading.Lock()
+COMPLETING = set()
 
 
 def is_signed(request):
@@ -60,13 +63,27 @@ def moto(environ, start_response):
         return list(MOTO(environ, start_response))
 
 
+def slow_completion(environ):
+    for _ in range(int((FOLDER / "slow").read_text())):
+        yield " "
+        time.sleep(1)
+    Response.from_app(moto, environ, buffered=True)
+    yield "<Error><Code>InternalError</Code></Error>"
+
+
 @Request.application
 def checked(request):
     if not (is_signed(request) and is_intact(request)):
         return refusal("SignatureDoesNotMatch", 403)
     if request.method == "PUT" and (FOLDER / "full").exists():
         return refusal("QuotaExceeded", 403)
-    return Response.from_app(moto, {**request.environ, "wsgi.input": io.BytesIO(request.get_data())}, buffered=True)
+    environ = {**request.environ, "wsgi.input": io.BytesIO(request.get_data())}
+    if request.method == "POST" and "uploadId" in request.args and (FOLDER / "slow").exists():
+        if request.args["uploadId"] in COMPLETING:
+            return refusal("NoSuchUpload", 404)
+        COMPLETING.add(request.args["uploadId"])
+        return Response(slow_completion(environ))
+    return Response.from_app(moto, environ, buffered=True)
 
 
 def serve(application):

@@ -4,7 +4,7 @@ use std::fs;
 
 use anyhow::{Context as _, Result};
 use caxton_cluster_tests::Home;
-use caxton_testing::needs;
+use caxton_testing::{needs, rounds::few_or_all};
 use serde_json::json;
 
 use crate::{
@@ -225,4 +225,32 @@ fn check_warns_while_the_leader_has_no_settings_for_backups() -> Result<()> {
     configure(&mut home, "to: backups")?;
     let _second = home.start_node(&["--join", &first.mesh_address()?])?;
     until_finding(&home, "backups", "warn", "there is no complete backup yet")
+}
+
+#[test]
+fn backup_counts_if_its_completion_is_slow_and_its_answer_is_lost() -> Result<()> {
+    needs!(Moto);
+    let mut home = Home::new(binary())?;
+    let mut aws = Aws::start("s3", home.path())?;
+    let bucket = json!({"Bucket": "acme", "CreateBucketConfiguration": {"LocationConstraint": "eu-central-1"}});
+    aws.call("create_bucket", bucket)?;
+    let settings = format!(
+        "to: 's3://acme/a', every: 4s, keep: 1, s3: {}",
+        aws.settings
+    );
+    configure(&mut home, &settings)?;
+    // The node waits for 30 s in silence.
+    fs::write(home.path().join("slow"), few_or_all("1", "35"))?;
+    let _node = home.start_node(&[])?;
+    succeed(
+        &home,
+        "caxton agent deploy demo:echo && caxton agent stop echo && head -c 180000 /dev/urandom | base64 >text &&
+         for _ in $(seq 40); do caxton message send --to echo --content-file text || exit; done",
+    )?;
+    // More than one part.
+    until(
+        &home,
+        "caxton api get /metrics | awk '$1 == \"caxton_backup_bytes\" && $2 > 8388608' | grep .",
+    )
+    .map(drop)
 }

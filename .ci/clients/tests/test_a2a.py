@@ -107,6 +107,8 @@ def test_errors_have_their_class(cluster):
             await client.get_task(a2a.GetTaskRequest(id="../nodes"))
         with pytest.raises(errors.UnsupportedOperationError):
             await send(client, "more", task_id=done.task.id)
+        with pytest.raises(errors.TaskNotFoundError):
+            await send(client, "more", task_id="no-such-task")
         with pytest.raises(errors.InvalidParamsError):
             await send(client, "say hi", context_id="*")
 

@@ -37,6 +37,13 @@ def test_agents_with_a_description_are_tools_on_every_node(cluster, mode):
         assert tools["jobs"].input_schema["required"] == ["message", "entity"]
 
 
+def test_page_of_another_site_is_refused(cluster):
+    url, call = cluster.urls[0], {"jsonrpc": "2.0", "id": 1, "method": "tools/list"}
+    with httpx2.Client(**HTTP) as http:
+        for origin, status in [(url, 200), ("https://other.example", 403), ("null", 403)]:
+            assert http.post(f"{url}/mcp", json=call, headers={"origin": origin}).status_code == status
+
+
 def test_results_and_errors(cluster, mode, name):
     def call(tool, **arguments):
         return use(cluster.urls[0], mode, lambda client: client.call_tool(tool, arguments))

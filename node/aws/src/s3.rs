@@ -20,8 +20,10 @@ use crate::service::{AwsError, Service, within};
 /// A larger file is uploaded in parts of this size, or of the size that needs at most [`PARTS_MAX`]. One part is in memory.
 const PART_BYTES: u64 = 8 << 20;
 const PARTS_MAX: u64 = 10_000;
-/// For a request without data, and between two pieces of a download.
+/// For the head of a response to a request without data, and between two pieces of a body.
 const TIMEOUT: Duration = Duration::from_secs(30);
+/// For the whole body of a response that is no object.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// The slowest upload that does not time out.
 const BYTES_PER_S_MIN: u64 = 64 << 10;
 /// A page of a list has 1,000 keys of up to 1 KiB.
@@ -79,9 +81,17 @@ fn of_file(error: impl std::fmt::Display) -> AwsError {
 }
 
 /// The `ETag` and the body of a response, or the error in it.
-async fn answer(action: &str, response: Response) -> Result<(Option<String>, String), AwsError> {
+async fn answer(
+    action: &str,
+    mut response: Response,
+) -> Result<(Option<String>, String), AwsError> {
     let (status, etag) = (response.status, response.header("etag").map(str::to_owned));
-    let body = String::from_utf8_lossy(&response.body.collect().await?).into_owned();
+    // The completion of an upload can take minutes, during which S3 sends white space.
+    let mut body = Vec::new();
+    while let Some(bytes) = within(TIMEOUT, async { Ok(response.body.next().await?) }).await? {
+        body.extend_from_slice(&bytes);
+    }
+    let body = String::from_utf8_lossy(&body).into_owned();
     // The completion of an upload can fail after its status was sent.
     if status.is_success() && !body.contains("<Error>") {
         return Ok((etag, body));
@@ -127,10 +137,11 @@ impl Bucket {
                 body.to_vec(),
                 ANSWER_BYTES_MAX,
             );
-            match (
-                within(limit, async { answer(action, sent.await?).await }).await,
-                pauses.next(),
-            ) {
+            let answered = async {
+                let response = within(limit, sent).await?;
+                within(ANSWER_TIMEOUT, answer(action, response)).await
+            };
+            match (answered.await, pauses.next()) {
                 (Err(AwsError::Unavailable(_)), Some(pause)) => sleep(pause).await,
                 (result, _) => return result,
             }
@@ -194,7 +205,7 @@ impl Bucket {
         Ok(())
     }
 
-    /// Stores a file. The object appears whole or not at all.
+    /// Stores a file under a new key. The object appears whole or not at all.
     ///
     /// # Cancel safety
     /// The parts of a cancelled upload stay in the bucket until a rule of its lifecycle deletes them.
@@ -270,12 +281,17 @@ impl Bucket {
         );
         let (action, target) = ("CompleteMultipartUpload", format!("/{key}?uploadId={id}"));
         let headers = [("content-type", "application/xml".to_owned())];
-        let (_, completed) = self
-            .request(action, (Method::POST, &target), &headers, body.as_bytes())
-            .await?;
-        element(&completed, "ETag")
-            .map(drop)
-            .ok_or_else(|| malformed(action))
+        let completed = self.request(action, (Method::POST, &target), &headers, body.as_bytes());
+        let error = match completed.await {
+            Ok((_, completed)) if element(&completed, "ETag").is_some() => return Ok(()),
+            Ok(_) => malformed(action),
+            Err(error) => error,
+        };
+        // An attempt whose answer was lost may have succeeded. Its repetition then finds no upload.
+        match self.list(key).await {
+            Ok(keys) if keys.iter().any(|stored| stored == key) => Ok(()),
+            _ => Err(error),
+        }
     }
 }
 

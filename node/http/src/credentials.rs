@@ -108,9 +108,12 @@ impl Credentials {
     pub(super) fn new(app: Arc<App>) -> Self {
         let jwt = app.config.jwt.clone();
         let logins = jwt.map(|jwt| Arc::new(Logins::open(jwt)));
-        let users = app.config.users.clone();
+        let users = app.config.users.clone().map(|mut users| {
+            users.jwt.issuer = users.jwt.issuer.without_groups();
+            (Arc::new(Logins::open(users.jwt)), users.operator)
+        });
         Self {
-            users: users.map(|users| (Arc::new(Logins::open(users.jwt)), users.operator)),
+            users,
             app,
             service_tokens: ServiceTokens::default(),
             logins,

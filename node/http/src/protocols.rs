@@ -88,7 +88,28 @@ fn base_url(call: &Call) -> String {
         .unwrap_or(format!("https://{host}"))
 }
 
+/// MCP's Streamable HTTP requires that a server refuses the pages of other sites.
+fn check_origin(call: &Call) -> Answer<()> {
+    let Some(origin) = call.headers().get(header::ORIGIN) else {
+        return Ok(());
+    };
+    let (origin, api) = (
+        origin.to_str().unwrap_or_default(),
+        &call.context.config().api,
+    );
+    if origin == base_url(call) || api.allowed_origins.0.contains(origin) {
+        return Ok(());
+    }
+    Err(Failure::new(
+        codes::FORBIDDEN,
+        "the request's `Origin` is not in `api.allowed_origins`",
+    ))
+}
+
 pub(crate) async fn translate(call: &Call) -> Answer<Response> {
+    if call.operation.id == "call_mcp" {
+        check_origin(call)?;
+    }
     let unknown = || Failure::new(codes::INTERNAL, "the operation has no translation");
     let InnerRoutes(routes) = call.extension().ok_or_else(unknown)?;
     let own = call

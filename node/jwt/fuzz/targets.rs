@@ -40,7 +40,7 @@ fn is_sound(judged: Result<Claims, Refused>) -> bool {
     assert!(said.groups.iter().all(|name| plain(name, GROUP_BYTES_MAX)));
     assert!(said.issued_at < said.expires && said.issued_at <= NOW + LEEWAY_SECONDS);
     assert!(NOW < said.expires + LEEWAY_SECONDS);
-    assert!(said.expires - said.issued_at <= LIFETIME_SECONDS_MAX);
+    assert!(said.expires <= NOW + LEEWAY_SECONDS + LIFETIME_SECONDS_MAX);
     true
 }
 

@@ -13,7 +13,7 @@ use crate::{
 
 /// The tolerated difference between clocks.
 pub const LEEWAY_SECONDS: u64 = 30;
-/// Longest time from `iat` to `exp`: a token cannot be revoked, so it must expire soon.
+/// Longest time that is left until `exp`: a token cannot be revoked, so it must expire soon. `iat` does not count, because Entra dates it back.
 pub const LIFETIME_SECONDS_MAX: u64 = 24 * 60 * 60;
 /// Longest `sub`.
 pub const SUBJECT_BYTES_MAX: usize = 255;
@@ -43,7 +43,7 @@ pub struct Claims {
     pub issued_at: u64,
     /// `jti`: what the issuer calls the token. At most [`ID_BYTES_MAX`] bytes without control characters.
     pub id: Option<String>,
-    /// `groups`: at most [`GROUPS_MAX`] names of at most [`GROUP_BYTES_MAX`] bytes. Empty when absent.
+    /// `groups`: at most [`GROUPS_MAX`] names of at most [`GROUP_BYTES_MAX`] bytes. Empty when absent, and for an issuer [without groups](Issuer::without_groups).
     pub groups: Vec<String>,
     all: Members,
 }
@@ -85,7 +85,11 @@ pub(crate) fn read(claims: &Members, issuer: &Issuer, now: u64) -> Result<Claims
         expires,
         issued_at,
         id: text(claims, "jti", ID_BYTES_MAX)?.map(str::to_owned),
-        groups: groups(claims)?,
+        groups: if issuer.has_groups() {
+            groups(claims)?
+        } else {
+            Vec::new()
+        },
         all: claims.clone(),
     })
 }
@@ -148,10 +152,10 @@ fn times(claims: &Members, now: u64) -> Result<(u64, u64), Refused> {
     if issued_at > soon || not_before > soon {
         return Err(Refused::NotYet);
     }
-    let lifetime = expires
-        .checked_sub(issued_at)
-        .filter(|seconds| *seconds > 0);
-    if lifetime.ok_or(Refused::Malformed("exp"))? > LIFETIME_SECONDS_MAX {
+    if expires <= issued_at {
+        return Err(Refused::Malformed("exp"));
+    }
+    if expires > soon.saturating_add(LIFETIME_SECONDS_MAX) {
         return Err(Refused::LongLived);
     }
     Ok((issued_at, expires))

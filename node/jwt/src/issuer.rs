@@ -15,6 +15,7 @@ pub struct Issuer {
     name: String,
     audiences: BTreeSet<String>,
     algorithms: BTreeSet<Algorithm>,
+    has_groups: bool,
 }
 
 /// An issuer cannot be trusted on these terms. Nothing was made.
@@ -61,7 +62,19 @@ impl Issuer {
             name,
             audiences,
             algorithms,
+            has_groups: true,
         })
+    }
+
+    /// The same issuer, whose groups mean nothing here. They are not read, so a token is valid with any number of them.
+    #[must_use]
+    pub const fn without_groups(mut self) -> Self {
+        self.has_groups = false;
+        self
+    }
+
+    pub(crate) const fn has_groups(&self) -> bool {
+        self.has_groups
     }
 
     /// The expected `iss`. Compared byte by byte: another slash makes another issuer.

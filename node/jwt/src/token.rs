@@ -66,14 +66,13 @@ fn object(text: &str, part: Part) -> Result<Members, Refused> {
 fn read_header(header: &Members) -> Result<(Algorithm, Option<String>), Refused> {
     for name in header.names() {
         match name {
-            // `x5t` only names a certificate; it is ignored, because some issuers always send it.
-            "alg" | "kid" | "typ" | "x5t" | "x5t#S256" => {}
             // SECURITY: a key out of the token proves only that its author has that key (RFC 8725, section 3.10).
             "jku" | "x5u" | "jwk" | "x5c" => return Err(Refused::OwnKey),
             "crit" => return Err(Refused::Critical),
             "cty" => return Err(Refused::Nested),
-            // `zip`, `enc`, `b64` and all that is not known. RFC 7515, section 4, would ignore what is not known.
-            _ => return Err(Refused::HeaderMember),
+            "zip" | "enc" | "b64" => return Err(Refused::HeaderMember),
+            // RFC 7515, section 4. Issuers add members of their own, such as Clerk's `cat`.
+            _ => {}
         }
     }
     if let Some(kind) = header.get("typ") {

@@ -53,7 +53,7 @@ pub enum Refused {
     /// `cty`: a token in a token.
     #[error("the token's content type (`cty`) is not supported")]
     Nested,
-    /// Any other member of the header that is not known, `zip` for one.
+    /// `zip`, `enc` or `b64`, which change how the claims are read.
     #[error("the token's header has an unsupported member")]
     HeaderMember,
     /// `typ` is of another kind of token.
@@ -98,7 +98,7 @@ pub enum Refused {
     /// `nbf` or `iat` is in the future.
     #[error("the token is not valid yet")]
     NotYet,
-    /// More than [`LIFETIME_SECONDS_MAX`] from `iat` to `exp`.
+    /// More than [`LIFETIME_SECONDS_MAX`] are left until `exp`.
     #[error("the token's lifetime is longer than `{LIFETIME_SECONDS_MAX}` s")]
     LongLived,
     /// `cnf`: the token is valid only with proof of possession of a key, which is not supported yet.

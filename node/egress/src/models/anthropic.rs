@@ -73,9 +73,12 @@ fn tool_choice(prompt: &Prompt) -> Value {
 
 fn blocks(turn: &Turn, outgoing: &Outgoing<'_>) -> Vec<Value> {
     if turn.role == Role::Tool {
-        return vec![
-            json!({ "type": "tool_result", "tool_use_id": turn.tool_call_id.as_deref().map(plain_id), "content": turn.text }),
-        ];
+        let id = turn.tool_call_id.as_deref().map(plain_id);
+        return vec![if turn.is_error {
+            json!({ "type": "tool_result", "tool_use_id": id, "content": turn.text, "is_error": true })
+        } else {
+            json!({ "type": "tool_result", "tool_use_id": id, "content": turn.text })
+        }];
     }
     let text = |text: &str, _phase| json!({ "type": "text", "text": text });
     let images = turn.images.iter();

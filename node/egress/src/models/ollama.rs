@@ -60,7 +60,7 @@ fn message(turn: &Turn, outgoing: &Outgoing<'_>) -> Value {
         let name = calls
             .find(|call| call.id == *id)
             .map_or("", |call| &call.name);
-        return json!({ "role": role, "content": turn.text, "tool_name": name });
+        return json!({ "role": role, "content": turn.marked_result(), "tool_name": name });
     }
     if !turn.images.is_empty() {
         let images: Vec<_> = turn.images.iter().map(|image| &image.base64).collect();

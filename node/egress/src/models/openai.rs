@@ -64,7 +64,9 @@ fn message(turn: &Turn, outgoing: &Outgoing<'_>) -> Value {
     };
     let role = turn.role.as_str();
     match &turn.tool_call_id {
-        Some(id) => json!({ "role": role, "content": turn.text, "tool_call_id": plain_id(id) }),
+        Some(id) => {
+            json!({ "role": role, "content": turn.marked_result(), "tool_call_id": plain_id(id) })
+        }
         None if !turn.images.is_empty() => {
             let images = turn.images.iter().map(
                 |image| json!({ "type": "image_url", "image_url": { "url": image.data_url() } }),

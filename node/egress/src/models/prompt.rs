@@ -94,6 +94,8 @@ pub struct Turn {
     pub tool_calls: Vec<ToolCall>,
     /// The call that a turn of a tool answers.
     pub tool_call_id: Option<String>,
+    /// Whether that call has failed.
+    pub is_error: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -151,7 +153,14 @@ impl Turn {
             images: Vec::new(),
             tool_calls: Vec::new(),
             tool_call_id: None,
+            is_error: false,
         }
+    }
+
+    /// The result of a tool, for a provider that has no flag for a failure.
+    pub(super) fn marked_result(&self) -> String {
+        let mark = if self.is_error { "Error: " } else { "" };
+        format!("{mark}{}", self.text)
     }
 }
 

@@ -46,7 +46,7 @@ pub(super) fn request(outgoing: &Outgoing<'_>) -> Value {
 fn input(turn: &Turn, outgoing: &Outgoing<'_>) -> Vec<Value> {
     if let Some(id) = &turn.tool_call_id {
         return vec![
-            json!({ "type": "function_call_output", "call_id": plain_id(id), "output": turn.text }),
+            json!({ "type": "function_call_output", "call_id": plain_id(id), "output": turn.marked_result() }),
         ];
     }
     let role = turn.role.as_str();

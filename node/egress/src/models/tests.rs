@@ -331,3 +331,20 @@ async fn errors_and_hostile_responses_have_their_kinds() {
         );
     }
 }
+
+#[tokio::test]
+async fn every_provider_learns_that_a_tool_has_failed() {
+    for (provider, expected) in [
+        (Provider::Anthropic, r#""is_error":true"#),
+        (Provider::OpenAi, r#""content":"Error: 1""#),
+        (Provider::OpenAiResponses, r#""output":"Error: 1""#),
+        (Provider::Ollama, r#""content":"Error: 1""#),
+    ] {
+        let server = Server::start(|_| String::new()).await;
+        let mut prompt = prompt();
+        prompt.turns[3].is_error = true;
+        let _no_answer = complete(&client(), &model(provider, &server), prompt).await;
+        let request = server.requests().remove(0);
+        assert!(request.contains(expected), "{request}");
+    }
+}

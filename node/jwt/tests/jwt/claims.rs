@@ -110,7 +110,7 @@ fn token_with_future_times_is_rejected() {
 
 #[test]
 fn too_long_and_negative_lifetimes_are_rejected() {
-    let begin = NOW - 60;
+    let begin = NOW + LEEWAY_SECONDS;
     check(
         &Setting::new(Algorithm::EdDsa),
         "exp",

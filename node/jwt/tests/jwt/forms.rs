@@ -192,7 +192,7 @@ fn errors_never_quote_the_token_and_share_one_public_text() {
     for claim in ["iss", "sub", "aud", "jti", "groups", "exp"] {
         refusals.push(setting.of_claims(&with(claims(), claim, format!("{secret}\n"))));
     }
-    for member in ["alg", "kid", "typ", "cty", "crit", "jku", secret] {
+    for member in ["alg", "kid", "typ", "cty", "crit", "jku", "zip"] {
         refusals.push(setting.of_header(&with(header(Algorithm::EdDsa), member, secret)));
     }
     refusals.push(setting.of_claims(&with(claims(), "exp", NOW - 60)));

@@ -104,8 +104,6 @@ fn unsupported_header_members_are_rejected() {
         ("zip", json!("DEF"), Refused::HeaderMember),
         ("b64", json!(false), Refused::HeaderMember),
         ("enc", json!("A256GCM"), Refused::HeaderMember),
-        ("p2c", json!(2_000_000_000), Refused::HeaderMember),
-        ("Kid", json!(KID), Refused::HeaderMember),
     ] {
         let header = with(header(Algorithm::Es256), member, value);
         assert_eq!(setting.of_header(&header), Err(expected), "{member}");

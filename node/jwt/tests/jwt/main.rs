@@ -12,4 +12,5 @@ mod forms;
 mod header;
 mod keys;
 mod properties;
+mod providers;
 mod signatures;

@@ -62,7 +62,7 @@ proptest! {
         if let Ok(said) = SETTING.of_texts(&header, &claims) {
             let now = crate::fixture::NOW;
             prop_assert!(said.expires + 30 > now && said.issued_at <= now + 30);
-            prop_assert!(said.expires - said.issued_at <= 86_400);
+            prop_assert!(said.expires <= now + 30 + 86_400);
             prop_assert!((1..=255).contains(&said.subject.len()));
             prop_assert_eq!(said.issuer.as_str(), crate::fixture::ISSUER);
         }

@@ -27,7 +27,6 @@ const TASK_NOT_CANCELABLE: i32 = -32002;
 const PUSH_NOT_SUPPORTED: i32 = -32003;
 const UNSUPPORTED_OPERATION: i32 = -32004;
 const CONTENT_TYPE_NOT_SUPPORTED: i32 = -32005;
-const NO_EXTENDED_CARD: i32 = -32007;
 const VERSION_NOT_SUPPORTED: i32 = -32009;
 
 /// How long `CancelTask` waits for the end of a run, which may compensate first: 5 s.
@@ -68,6 +67,14 @@ async fn respond(request: &Request, Call { id, method, params }: &Call) -> Resul
             "the node sends no push notifications: use SubscribeToTask",
         ));
     }
+    let continued = text(params, "/message/taskId");
+    if !continued.is_empty() {
+        agent.run(&json!({ "id": continued })).await?;
+        return Err(Error::new(
+            UNSUPPORTED_OPERATION,
+            "a task takes no further message: give only its `contextId`",
+        ));
+    }
     let result = match method.as_str() {
         "SendMessage" => agent.send(params).await?,
         "SendStreamingMessage" => return agent.stream(id, params).await,
@@ -81,7 +88,10 @@ async fn respond(request: &Request, Call { id, method, params }: &Call) -> Resul
             ));
         }
         "GetExtendedAgentCard" => {
-            return Err(Error::new(NO_EXTENDED_CARD, "the agent has only one card"));
+            return Err(Error::new(
+                UNSUPPORTED_OPERATION,
+                "the agent has only one card",
+            ));
         }
         method => return Err(Error::unknown_method(method)),
     };
@@ -106,12 +116,6 @@ impl Agent {
         );
         if id.is_empty() {
             return Err(Error::invalid("`message.messageId` is missing"));
-        }
-        if !text(params, "/message/taskId").is_empty() {
-            return Err(Error::new(
-                UNSUPPORTED_OPERATION,
-                "a task takes no further message: give only its `contextId`",
-            ));
         }
         let content = documents::content_of(params)
             .map_err(|reason| Error::new(CONTENT_TYPE_NOT_SUPPORTED, reason))?;

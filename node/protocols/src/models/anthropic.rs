@@ -7,7 +7,7 @@ use super::{
     ResponseWriter,
     fields::{self, Pointers, list},
 };
-use crate::json::{field, named_event, text, with};
+use crate::json::{field, is_true, named_event, text, with};
 
 const FIELDS: &str = "model system messages tools tool_choice output_config max_tokens temperature top_p stop_sequences stream";
 const POINTERS: Pointers = Pointers {
@@ -48,6 +48,7 @@ fn add_turns(turns: &mut Vec<Turn>, message: &Value) -> Result<(), String> {
             }),
             "tool_result" => turns.push(Turn {
                 tool_call_id: Some(text(block, "/tool_use_id").to_owned()),
+                is_error: is_true(block, "/is_error"),
                 ..fields::turn(Role::Tool, field(block, "/content"))?
             }),
             _ => fields::add_part(&mut own, block)?,

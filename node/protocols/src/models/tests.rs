@@ -92,6 +92,14 @@ fn same_conversation_is_the_same_prompt_in_each_protocol() {
 }
 
 #[test]
+fn failure_of_a_tool_stays_in_the_prompt() {
+    let result =
+        json!({ "type": "tool_result", "tool_use_id": "c1", "content": "1", "is_error": true });
+    let body = json!({ "messages": [{ "role": "user", "content": [result] }], "max_tokens": 9 });
+    assert!(prompt_of("messages", body).turns[0].is_error);
+}
+
+#[test]
 fn request_that_the_node_cannot_follow_is_refused_with_its_cause() {
     let content = |part: Value| json!({ "messages": [{ "role": "user", "content": [part] }] });
     for (path, body, expected) in [

@@ -135,6 +135,7 @@ fn converted(prompt: sandbox::Prompt) -> Result<models::Prompt, CallFailure> {
             )
             .collect(),
         tool_call_id: turn.tool_call_id,
+        is_error: false,
     };
     let tool = |sandbox::Tool {
                     name,
