@@ -15,7 +15,7 @@ from test_openai import ask, client_of, create, pieces
 
 # The settings of docs/reference/limits.md, with half of nginx's usual timeout.
 CONFIG = """
-daemon off; master_process off; pid nginx.pid; error_log stderr; events {{}}
+daemon off; pid nginx.pid; error_log stderr; events {{}}
 http {{
     access_log off; client_body_temp_path .; proxy_temp_path .; fastcgi_temp_path .; uwsgi_temp_path .; scgi_temp_path .;
     server {{
@@ -48,7 +48,7 @@ def proxy(cluster, tmp_path):
         ) as nginx:
             until((tmp_path / "nginx.pid").exists)
             yield f"http://127.0.0.1:{port}"
-            nginx.kill()
+            nginx.terminate()
 
 
 def test_slow_agent_is_answered_and_paid_for_once(cluster, proxy, name):
