@@ -17,7 +17,6 @@ use caxton_actors::{
 use caxton_api::{
     paths,
     types::{ReplyEvent, SendMessage, Sent},
-    waits::HEAD_WITHIN,
 };
 use caxton_capabilities::{MessageId, PolicyAction, ResourceId, TraceId};
 use futures_util::{
@@ -25,7 +24,6 @@ use futures_util::{
     future::{BoxFuture, OptionFuture},
     stream::BoxStream,
 };
-use tokio::time::timeout;
 
 use self::follower::{FollowedEvent, FollowedRequest, Progress};
 use super::{
@@ -132,9 +130,9 @@ pub(crate) async fn stream_reply(call: &Call) -> Answer<Response> {
         trace,
         sent: 0,
     };
-    match timeout(HEAD_WITHIN, parts.step()).await.ok() {
-        Some(Step::Ended(Some(Err(failure)))) => return Err(failure),
-        step => parts.first = step,
+    match parts.step().await {
+        Step::Ended(Some(Err(failure))) => return Err(failure),
+        step => parts.first = Some(step),
     }
     let rights = StreamRights {
         context: Arc::clone(context),
@@ -174,7 +172,6 @@ struct Parts {
 }
 
 impl Parts {
-    /// Cancel safe.
     async fn step(&mut self) -> Step {
         loop {
             if self.run.is_none()

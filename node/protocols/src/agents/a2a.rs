@@ -18,7 +18,6 @@ use super::{
     client::{Client, success},
     jsonrpc::{self, Call, Error},
     response::{self, Refusal},
-    waiting::Form,
 };
 use crate::json::{event, field, is_true, shown, text};
 
@@ -34,17 +33,12 @@ const CANCEL_CHECKS_MAX: usize = 25;
 const CANCEL_PAUSE: Duration = Duration::from_millis(200);
 
 pub(super) async fn call(request: Request) -> Response {
-    let call = match Call::parse(&request.body) {
-        Ok(call) => call,
-        Err(error) => return error.respond(&Value::Null),
-    };
-    let is_stream = matches!(&*call.method, "SendStreamingMessage" | "SubscribeToTask");
-    let patience = request.patience();
-    let response = async move {
-        let responded = respond(&request, &call).await;
-        responded.unwrap_or_else(|error| error.respond(&call.id))
-    };
-    patience.respond(Form::of(is_stream), response).await
+    match Call::parse(&request.body) {
+        Ok(call) => respond(&request, &call)
+            .await
+            .unwrap_or_else(|error| error.respond(&call.id)),
+        Err(error) => error.respond(&Value::Null),
+    }
 }
 
 async fn respond(request: &Request, Call { id, method, params }: &Call) -> Result<Response, Error> {

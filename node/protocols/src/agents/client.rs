@@ -96,7 +96,7 @@ impl Client {
         read(self.post(paths::MESSAGES, message, Some(WAIT_MS)).await?).await
     }
 
-    /// Returns with the head of the stream.
+    /// Returns with the first event.
     pub(super) async fn stream(&self, message: SendMessage) -> Result<Events, Refusal> {
         self.post(paths::REPLY_STREAM, message, Some(WAIT_MS))
             .await

@@ -14,7 +14,6 @@ use super::{
     client::{json_in, success},
     jsonrpc::{self, Call, Error},
     response::{self, Refusal},
-    waiting::Form,
 };
 use crate::{
     json::{field, items, shown, text, with},
@@ -30,14 +29,10 @@ pub(super) async fn call(request: Request) -> Response {
         Ok(call) => call,
         Err(error) => return error.respond(&Value::Null),
     };
-    let patience = request.patience();
-    let response = async move {
-        match result(&request, &call).await {
-            Ok(result) => response::json(200, &jsonrpc::result(&call.id, &result)),
-            Err(error) => error.respond(&call.id),
-        }
-    };
-    patience.respond(Form::Json, response).await
+    match result(&request, &call).await {
+        Ok(result) => response::json(200, &jsonrpc::result(&call.id, &result)),
+        Err(error) => error.respond(&call.id),
+    }
 }
 
 async fn result(request: &Request, call: &Call) -> Result<Value, Error> {

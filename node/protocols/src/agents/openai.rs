@@ -13,9 +13,8 @@ use super::{
     Request,
     client::success,
     events::{Event, Events},
-    response::{self, Refusal},
+    response::{self, KEEP_ALIVE, Refusal},
     transcript::{Diverged, Transcript},
-    waiting::Form,
 };
 use crate::{
     chat::{self, DONE, ResponseHead},
@@ -46,35 +45,23 @@ pub(super) async fn list_models(request: Request) -> Response {
 }
 
 pub(super) async fn complete(request: Request) -> Response {
-    let body: Value = match serde_json::from_slice(&request.body) {
-        Ok(body) => body,
-        Err(error) => {
-            let refusal = Refusal::new(codes::BAD_REQUEST, format!("invalid body: {error}"));
-            return refused(&request, &refusal);
+    completion(&request).await.unwrap_or_else(|refusal| {
+        let mut response = refusal.respond(&error(&refusal));
+        // OpenAI's clients repeat such requests. Without a key of their own that would be a second message.
+        let is_safe = refusal.status == 429
+            || (refusal.status > 502 && request.header("idempotency-key").is_some());
+        if !is_safe {
+            response
+                .headers_mut()
+                .insert("x-should-retry", HeaderValue::from_static("false"));
         }
-    };
-    let (patience, form) = (request.patience(), Form::of(is_true(&body, "/stream")));
-    let response = async move {
-        let completed = completion(&request, body).await;
-        completed.unwrap_or_else(|refusal| refused(&request, &refusal))
-    };
-    patience.respond(form, response).await
-}
-
-fn refused(request: &Request, refusal: &Refusal) -> Response {
-    let mut response = refusal.respond(&error(refusal));
-    // OpenAI's clients repeat such requests. Without a key of their own that would be a second message.
-    let is_safe = refusal.status == 429
-        || (refusal.status > 502 && request.header("idempotency-key").is_some());
-    if !is_safe {
         response
-            .headers_mut()
-            .insert("x-should-retry", HeaderValue::from_static("false"));
-    }
-    response
+    })
 }
 
-async fn completion(request: &Request, body: Value) -> Result<Response, Refusal> {
+async fn completion(request: &Request) -> Result<Response, Refusal> {
+    let body: Value = serde_json::from_slice(&request.body)
+        .map_err(|error| Refusal::new(codes::BAD_REQUEST, format!("invalid body: {error}")))?;
     let invalid = |reason| Refusal::new(codes::BAD_REQUEST, reason);
     check(&body).map_err(invalid)?;
     let message = message_of(receiver(request, &body).await?, &body);
@@ -253,6 +240,7 @@ impl Chunks {
             }
         };
         match self.events.next().await? {
+            Event::KeepAlive => Ok((KEEP_ALIVE.to_owned(), false)),
             Event::Part(part) => Ok((chunk(self.transcript.push(text_of(&part)?)?), false)),
             Event::Reset(keep) => {
                 self.transcript.reset(keep);
