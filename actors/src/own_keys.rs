@@ -67,7 +67,7 @@ impl OwnKeys<'_> {
 
 /// The value of a key.
 pub(crate) fn encoded(value: &impl Serialize) -> Option<Vec<u8>> {
-    Some(postcard::to_allocvec(value).expect("texts, numbers and lists have an encoding"))
+    Some(postcard::to_vec(value).expect("texts, numbers and lists have an encoding"))
 }
 
 /// Reads the value of a key.

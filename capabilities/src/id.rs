@@ -174,11 +174,13 @@ macro_rules! id {
 
 id!(
     /// One agent, for as long as it exists; an agent that is removed and deployed again gets a new id.
-    AgentId, "agt"
+    AgentId,
+    "agt"
 );
 id!(
     /// One message.
-    MessageId, "msg"
+    MessageId,
+    "msg"
 );
 
 impl MessageId {
@@ -200,15 +202,18 @@ impl MessageId {
 
 id!(
     /// One conversation: the messages that belong together.
-    ConversationId, "cnv"
+    ConversationId,
+    "cnv"
 );
 id!(
     /// One session of a remote agent; it lasts across reconnects.
-    SessionId, "ses"
+    SessionId,
+    "ses"
 );
 id!(
     /// One capability token: a hash of all its blocks, so it cannot be chosen.
-    TokenId, "tok"
+    TokenId,
+    "tok"
 );
 
 /// A W3C trace id: 16 bytes, shown as 32 hexadecimal digits, never all zero.

@@ -42,7 +42,6 @@ impl<K: Ord, V> SharedMap<K, V> {
     }
 
     /// The entries, by key.
-    #[must_use]
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = (&K, &V)> {
         self.0.iter()
     }

@@ -63,7 +63,6 @@ use crate::{
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// The process: the compile process, a worker or a tool of a node, the completion for a shell, or one command.
-#[must_use]
 pub fn main() -> ExitCode {
     // These processes sandbox themselves, so they start before anything opens or reads files.
     match std::env::args_os().nth(1) {

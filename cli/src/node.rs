@@ -46,7 +46,6 @@ pub(crate) use caxton_node::{
 pub const COMPILE: &str = "__compile";
 
 /// Compiles one program for the node that started this process.
-#[must_use]
 pub fn compile() -> ExitCode {
     caxton_node::compile_child()
 }
@@ -55,7 +54,6 @@ pub fn compile() -> ExitCode {
 pub const WORKER: &str = "__worker";
 
 /// Runs the programs of a tenant for the node that started this process.
-#[must_use]
 pub fn worker() -> ExitCode {
     caxton_node::run_worker(None)
 }
@@ -64,7 +62,6 @@ pub fn worker() -> ExitCode {
 pub const TOOL: &str = "__tool";
 
 /// Becomes the command that the next argument describes.
-#[must_use]
 pub fn tool() -> ExitCode {
     use std::io::Write as _;
     let encoded = std::env::args_os().nth(2).unwrap_or_default();

@@ -182,6 +182,12 @@ fn with_type(text: &str) -> Result<Vec<u8>> {
     let world = resolve
         .select_world(&[package], Some("calling-agent"))
         .context("no world")?;
-    wit_component::embed_component_metadata(&mut module, &resolve, world, StringEncoding::UTF8)?;
+    wit_component::embed_component_metadata(
+        &mut module,
+        &resolve,
+        world,
+        StringEncoding::UTF8,
+        false,
+    )?;
     Ok(module)
 }

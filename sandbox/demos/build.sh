@@ -10,7 +10,7 @@
 #   build.sh --regenerate  make the C bindings from ../wit with wit-bindgen, and the tables of letters
 #
 # Needs: rustc-web rust-web-src cargo-web lld-19 clang-19 wasi-libc libclang-rt-19-dev-wasm32 zstd (Debian
-# packages), Node.js 20 with npm, Python 3.11 with venv. What it fetches goes to CAXTON_GUEST_CACHE (default
+# packages), Node.js 26 with npm, Python 3.11 with venv. What it fetches goes to CAXTON_GUEST_CACHE (default
 # ~/.cache/caxton-guests); a first run takes about four minutes, a second one half a minute.
 set -euo pipefail
 
@@ -21,7 +21,7 @@ KEPT="$HERE/wasm"
 CACHE=${CAXTON_GUEST_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/caxton-guests}
 
 # Pinned, so that two people build the same bytes.
-JCO=1.35.0
+JCO=1.43.0
 COMPONENTIZE_PY=0.25.1
 WASM_TOOLS=1.262
 WIT_BINDGEN=0.63.0
@@ -51,13 +51,13 @@ tools_python() {
 
 tools_js() {
   JS="$CACHE/npm-jco-$JCO"
-  need node "https://nodejs.org (20 or later)"
+  need node "https://nodejs.org (26 or later)"
   # Also what the SDK needs for a build, which cli/templates/check.sh takes from here.
   local packages
   packages=$(node -p 'Object.entries(require(process.argv[1]).dependencies).map((pair) => pair.join("@")).join(" ")' \
     "$HERE/../sdk-js/package.json")
   [[ -f $JS/done && $(<"$JS/done") == "$packages" ]] && return
-  need npm "https://nodejs.org (20 or later)"
+  need npm "https://nodejs.org (26 or later)"
   mkdir -p "$JS"
   (cd "$JS" && npm init --yes >/dev/null && npm install --no-audit --no-fund --silent $packages "@bytecodealliance/jco@$JCO") \
     || die "npm could not install jco"
@@ -135,10 +135,7 @@ check_imports() {
 
 smoke() {
   tools_js
-  # The flag is for Node.js 20, which does not know yet what the language runtimes are compiled with.
-  local flag=--experimental-wasm-extended-const
-  node $flag --eval 0 2>/dev/null || flag=
-  node $flag "$HERE/smoke.mjs" "$JS/node_modules/.bin/jco" "$OUT" "$@" || die "the smoke test failed"
+  node "$HERE/smoke.mjs" "$JS/node_modules/.bin/jco" "$OUT" "$@" || die "the smoke test failed"
 }
 
 # What compiled an agent, in one line: with another compiler other bytes are no mistake.
@@ -242,7 +239,7 @@ manifest_entry() {
 }
 
 regenerate() {
-  need node "https://nodejs.org (20 or later)"
+  need node "https://nodejs.org (26 or later)"
   node "$HERE/letters.mjs"
   local root="$CACHE/wit-bindgen-$WIT_BINDGEN"
   if [[ ! -x $root/bin/wit-bindgen ]]; then

@@ -73,7 +73,7 @@ def develop():
 def test_javascript_keeps_its_packages(develop):
     caxton("agent", "new", "saved-js", "--lang", "js")
     folder = HOME / "saved-js"
-    run("npm", "install", "--no-audit", "--no-fund", "--prefer-offline", "zod@4.6.7", folder=folder)
+    run("npm", "install", "--no-audit", "--no-fund", "--prefer-offline", "zod@4.7.4", folder=folder)
     (folder / "agent.js").write_text(JAVASCRIPT)
     (folder / "word.js").write_text("export const word = 'one';")
     session = develop(folder)

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 HERE, HOME, BASE = Path(__file__).parent, Path(os.environ["TEST_HOME"]), os.environ["TEST_PROVIDERS"]
-NPM_PACKAGES = ["openai@7.79.0", "@anthropic-ai/sdk@1.25.0", "ai@7.1.5", "@ai-sdk/openai@4.0.133", "zod@4.6.7"]
+NPM_PACKAGES = ["openai@7.83.0", "@anthropic-ai/sdk@1.25.0", "ai@7.1.27", "@ai-sdk/openai@4.0.145", "zod@4.7.4"]
 TYPESCRIPT, PYTHON = "typescript", ["python-openai", "python-anthropic"]
 AGENTS = [TYPESCRIPT, *PYTHON]
 

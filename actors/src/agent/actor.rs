@@ -419,7 +419,7 @@ impl AgentState {
     fn set_alarm(&mut self) {
         let (due, gateway) = (
             match &self.suspended {
-                Some(run) => Some(run.until_ms).filter(|_| !self.is_ending()),
+                Some(run) => (!self.is_ending()).then_some(run.until_ms),
                 None => self.core.next_due(),
             },
             &self.arguments.gateway,

@@ -132,8 +132,8 @@ mod tests {
     #[test]
     fn envelope_without_callers_is_encoded_as_an_option() {
         let authority = Arc::<[u8]>::from([7, 8]);
-        let of_option = |option: Option<&Arc<[u8]>>| postcard::to_allocvec(&option).unwrap();
-        let of = |attached| postcard::to_allocvec(&attached).unwrap();
+        let of_option = |option: Option<&Arc<[u8]>>| postcard::to_vec(&option).unwrap();
+        let of = |attached| postcard::to_vec(&attached).unwrap();
         assert_eq!(of(Attached::Nothing), of_option(None));
         assert_eq!(
             of(Attached::Authority(authority.clone())),
@@ -158,7 +158,7 @@ mod tests {
                     ..envelope(Uuid::from_u128(1), "acme/one", "acme/two")
                 };
                 written.trace.cause = cause;
-                let bytes = postcard::to_allocvec(&(&written, 9_u8)).unwrap();
+                let bytes = postcard::to_vec(&(&written, 9_u8)).unwrap();
                 assert_eq!(postcard::from_bytes(&bytes), Ok((written, 9_u8)));
             }
         }

@@ -198,7 +198,7 @@ impl RemoteGateways for Side {
         if (self
             .wire
             .moved
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, fewer))
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, fewer))
         .is_ok()
         {
             let text = "moved".to_owned();

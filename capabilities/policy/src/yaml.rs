@@ -43,7 +43,7 @@ fn problem(error: &serde_saphyr::Error) -> Problem {
     let place = error.location().and_then(|location| {
         let line = usize::try_from(location.line()).ok()?;
         let column = usize::try_from(location.column()).ok()?;
-        Some(Position { line, column }).filter(|_| line > 0)
+        (line > 0).then_some(Position { line, column })
     });
     let message = error.to_string();
     // The library appends the position, which `place` already has.

@@ -65,7 +65,7 @@ async fn create(app: &App, args: &CreateApiKey) -> Result<Exit, CliError> {
             .command(format!("caxton revoke key {}", args.name)));
     };
     if let (Some(file), Some(path)) = (file, &args.out) {
-        let line = Zeroizing::new(format!("{}\n", &*key));
+        let line = Zeroizing::new(format!("{}\n", *key));
         file.write(line.as_bytes()).map_err(|error| {
             error
                 .fix("the key is lost: revoke it, and create another")

@@ -7,7 +7,7 @@ import { decode } from 'caxton';
 import { Node, message } from 'caxton/fake';
 
 // After `caxton/fake`, which replaces `fetch` and `setTimeout` before a package can keep them.
-import handle from './agent.js';
+import handle from './agent.ts';
 
 test('request is answered and counted', async () => {
   const node = new Node();

@@ -27,7 +27,7 @@ pub(crate) fn state(bytes: &[u8]) -> bool {
 /// A request for certificates or a cosignature, or a roster, is decoded or rejected. What is decoded survives a round trip.
 pub(crate) fn requests(bytes: &[u8]) -> bool {
     let renewal = decode::<RenewRequest>(bytes).is_ok_and(|request| {
-        let written = postcard::to_allocvec(&request).expect("plain data is written");
+        let written = postcard::to_vec(&request).expect("plain data is written");
         assert!(written.len() <= bytes.len(), "no length is made up");
         true
     });
@@ -40,7 +40,7 @@ pub(crate) fn requests(bytes: &[u8]) -> bool {
         true
     });
     let cosign = decode::<CosignRequest>(bytes).is_ok_and(|request| {
-        let written = postcard::to_allocvec(&request).expect("plain data is written");
+        let written = postcard::to_vec(&request).expect("plain data is written");
         assert_eq!(decode::<CosignRequest>(&written).ok(), Some(request));
         true
     });

@@ -41,7 +41,7 @@ pub(super) enum RenewError {
     #[error("the response contains no certificate")]
     Nothing,
     #[error("the response is malformed")]
-    Malformed(#[from] postcard::Error),
+    Malformed(#[from] caxton_metadata::codec::DecodeError),
     #[error("{0}")]
     Refused(String),
 }

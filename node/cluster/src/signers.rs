@@ -32,7 +32,7 @@ mod tests {
     #[test]
     fn only_control_nodes_that_can_sign_are_authorities() {
         let check = |row: (u8, &str, bool), expected| {
-            let bytes = postcard::to_allocvec(&row).unwrap();
+            let bytes = postcard::to_vec(&row).unwrap();
             assert_eq!(names_signer(&bytes, "node-1"), expected, "{row:?}");
         };
         check((1, "node-1", true), true);

@@ -183,7 +183,7 @@ pub(crate) fn assemble(
         state: body,
         signature,
     };
-    postcard::to_allocvec(&signed).ok()
+    postcard::to_vec(&signed).ok()
 }
 
 /// The same with the signature of this authority.

@@ -119,7 +119,7 @@ impl<'text> Reader<'text> {
         let mut documents = 0;
         while let Some((event, span)) = self.next()? {
             match event {
-                Event::DocumentStart(..) => {
+                Event::DocumentStart { .. } => {
                     documents += 1;
                     if documents > 1 {
                         self.fault(
@@ -130,8 +130,9 @@ impl<'text> Reader<'text> {
                         return Ok(());
                     }
                 }
-                Event::StreamStart | Event::StreamEnd | Event::DocumentEnd => {}
-                Event::MappingStart(..) => self.mapping_into(entries, &event, span)?,
+                Event::StreamStart { .. } | Event::StreamEnd { .. } | Event::DocumentEnd { .. } => {
+                }
+                Event::MappingStart { .. } => self.mapping_into(entries, &event, span)?,
                 _ => match self.node(&event, span)? {
                     Node::Null | Node::Refused | Node::Map(_) => {}
                     Node::Scalar { .. } | Node::List { .. } => {
@@ -154,9 +155,11 @@ impl<'text> Reader<'text> {
     /// Reads the node that `event` starts. Depth is bounded by the parser's own limits.
     fn node(&mut self, event: &Event<'text>, span: Span) -> Result<Node, Stop> {
         match event {
-            Event::Scalar(text, style, ..) => {
+            Event::Scalar {
+                value: text, style, ..
+            } => {
                 let sound = self.plain(event, span);
-                let empty = matches!(style, ScalarStyle::Plain)
+                let empty = matches!(style, ScalarStyle::Plain { .. })
                     && matches!(text.as_ref(), "" | "~" | "null" | "Null" | "NULL");
                 Ok(match (sound, empty) {
                     (false, _) => Node::Refused,
@@ -167,12 +170,12 @@ impl<'text> Reader<'text> {
                     },
                 })
             }
-            Event::MappingStart(..) => {
+            Event::MappingStart { .. } => {
                 let mut entries = Vec::new();
                 self.mapping_into(&mut entries, event, span)?;
                 Ok(Node::Map(entries))
             }
-            Event::SequenceStart(..) => self.list(event, span),
+            Event::SequenceStart { .. } => self.list(event, span),
             _ => {
                 self.fault(
                     span,
@@ -190,7 +193,7 @@ impl<'text> Reader<'text> {
         let mut mark = mark(at);
         while let Some((event, span)) = self.next()? {
             match &event {
-                Event::SequenceEnd => {
+                Event::SequenceEnd { .. } => {
                     // Underlined as a whole where it stands on one line between brackets.
                     if span.end.line() == at.start.line() {
                         let width = span.end.index().saturating_sub(at.start.index());
@@ -198,7 +201,7 @@ impl<'text> Reader<'text> {
                     }
                     break;
                 }
-                Event::Scalar(text, ..) => {
+                Event::Scalar { value: text, .. } => {
                     is_sound &= self.plain(&event, span);
                     items.push(text.to_string());
                 }
@@ -209,7 +212,10 @@ impl<'text> Reader<'text> {
                         "a list contains only single values",
                         "write one value here",
                     );
-                    if matches!(event, Event::MappingStart(..) | Event::SequenceStart(..)) {
+                    if matches!(
+                        event,
+                        Event::MappingStart { .. } | Event::SequenceStart { .. }
+                    ) {
                         self.skip_rest()?;
                     }
                 }
@@ -231,7 +237,7 @@ impl<'text> Reader<'text> {
         self.plain(start, at);
         let mut seen: HashMap<String, usize> = HashMap::new();
         while let Some((event, span)) = self.next()? {
-            if matches!(event, Event::MappingEnd) {
+            if matches!(event, Event::MappingEnd { .. }) {
                 break;
             }
             let key = self.key(&event, span)?;
@@ -260,13 +266,16 @@ impl<'text> Reader<'text> {
 
     /// Reads a key. `None` when it is not a plain word; the error was reported.
     fn key(&mut self, event: &Event<'text>, span: Span) -> Result<Option<(String, Mark)>, Stop> {
-        if let Event::Scalar(text, ..) = event {
+        if let Event::Scalar { value: text, .. } = event {
             return Ok(self
                 .plain(event, span)
                 .then(|| (text.to_string(), mark(span))));
         }
         self.fault(span, "a key must be a plain word", "write `key: value`");
-        if matches!(event, Event::MappingStart(..) | Event::SequenceStart(..)) {
+        if matches!(
+            event,
+            Event::MappingStart { .. } | Event::SequenceStart { .. }
+        ) {
             self.skip_rest()?;
         }
         Ok(None)
@@ -277,8 +286,8 @@ impl<'text> Reader<'text> {
         let mut open = 1_usize;
         while open > 0 {
             match self.next()? {
-                Some((Event::MappingStart(..) | Event::SequenceStart(..), _)) => open += 1,
-                Some((Event::MappingEnd | Event::SequenceEnd, _)) => open -= 1,
+                Some((Event::MappingStart { .. } | Event::SequenceStart { .. }, _)) => open += 1,
+                Some((Event::MappingEnd { .. } | Event::SequenceEnd { .. }, _)) => open -= 1,
                 Some(_) => {}
                 None => return Ok(()),
             }

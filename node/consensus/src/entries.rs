@@ -143,7 +143,7 @@ fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8], what: &str) -> Result<T, Open
 }
 
 fn encode(value: &impl Serialize) -> io::Result<Vec<u8>> {
-    postcard::to_stdvec(value).map_err(io::Error::other)
+    postcard::to_vec(value).map_err(io::Error::other)
 }
 
 /// The engine numbers entries from 0, the node's log from 1: `Log::group(_, 0)` returns all entries above 0.

@@ -64,7 +64,7 @@ impl StateMachine for Counter {
 
     fn snapshot(&self) -> Encoder {
         let counts = self.counts.lock().unwrap().clone();
-        Box::new(move || postcard::to_stdvec(&counts).unwrap())
+        Box::new(move || postcard::to_vec(&counts).unwrap())
     }
 
     fn restore(&self, snapshot: &[u8]) -> Result<(), String> {
@@ -437,7 +437,7 @@ async fn failed_write_restarts_the_group_without_losing_entries() {
     let record = Record::Entry {
         group: GroupId::CONTROL,
         index: last + 1,
-        bytes: postcard::to_stdvec(&entry).unwrap(),
+        bytes: postcard::to_vec(&entry).unwrap(),
     };
     log.commit(vec![record]).unwrap();
 

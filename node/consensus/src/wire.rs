@@ -77,7 +77,7 @@ pub(crate) fn encode_answer(answer: Result<Answer, Refusal>) -> Vec<u8> {
 
 /// [`encode`] with another limit.
 pub(crate) fn encode_within(message: &impl Serialize, bytes_max: usize) -> Option<Vec<u8>> {
-    let bytes = postcard::to_extend(message, vec![VERSION]).ok()?;
+    let bytes = postcard::to_vec(&(VERSION, message)).ok()?;
     (bytes.len() <= bytes_max).then_some(bytes)
 }
 

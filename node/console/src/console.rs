@@ -115,7 +115,6 @@ impl Console {
     }
 
     /// The response to a request for `/` or a path below [`PREFIX`].
-    #[must_use]
     pub fn respond(
         self: Arc<Self>,
         node: Arc<dyn Node>,

@@ -157,7 +157,7 @@ impl Relay {
 }
 
 fn append(bytes: &mut Vec<u8>, value: &impl Serialize) {
-    postcard::to_io(value, bytes).expect("a vector takes any bytes");
+    postcard::to_extend(value, bytes).expect("a vector takes any bytes");
 }
 
 impl Devices {

@@ -24,9 +24,7 @@ pub(crate) const CROSS_SIGNED: &str = "remote/cross-signed";
 pub(crate) const LAST_ADDRESS: &str = "remote/last-address";
 
 pub(crate) fn encode(value: &impl Serialize) -> Option<Vec<u8>> {
-    Some(
-        postcard::to_allocvec(&(FORMAT, value)).expect("texts, numbers and lists have an encoding"),
-    )
+    Some(postcard::to_vec(&(FORMAT, value)).expect("texts, numbers and lists have an encoding"))
 }
 
 /// SECURITY: a row that cannot be read permits nothing.

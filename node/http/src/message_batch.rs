@@ -203,7 +203,7 @@ impl Batch<'_> {
         let add = |sum: usize| Some(sum + bytes).filter(|sum| *sum <= REPLY_BYTES_MAX);
         if (self
             .reply_bytes
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, add))
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, add))
         .is_err()
         {
             sent.answer = None;

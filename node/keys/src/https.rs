@@ -9,7 +9,7 @@ use caxton_pki::{KeyAlgorithm, PublicKey};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use rcgen::PublicKeyData as _;
 use serde_json::Value;
-use sha3::{
+use shake::{
     Shake256,
     digest::{ExtendableOutput as _, Update as _},
 };

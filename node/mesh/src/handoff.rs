@@ -149,7 +149,7 @@ impl Follower {
         };
         let (Ok(before) | Err(before)) =
             self.state
-                .fetch_update(Ordering::AcqRel, Ordering::Acquire, taken);
+                .try_update(Ordering::AcqRel, Ordering::Acquire, taken);
         if before & POLLING != 0 {
             return false;
         }

@@ -65,8 +65,8 @@ impl AgentRow {
         };
         // Values without maps and floats always have an encoding.
         match self.partition {
-            Some(partition) => postcard::to_allocvec(&(IN_PARTITION, encoded, partition)),
-            None => postcard::to_allocvec(&(VERSION, encoded)),
+            Some(partition) => postcard::to_vec(&(IN_PARTITION, encoded, partition)),
+            None => postcard::to_vec(&(VERSION, encoded)),
         }
         .unwrap_or_default()
     }

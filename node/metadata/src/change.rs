@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::codec::decode_exact;
+use crate::codec::{DecodeError, EncodeError, decode_exact};
 
 /// Bytes of a row's name.
 pub(super) const NAME_BYTES_MAX: usize = 512;
@@ -156,20 +156,20 @@ pub(super) enum Applied {
 }
 
 impl Entry {
-    pub(super) fn encode(&self) -> Result<Vec<u8>, postcard::Error> {
-        postcard::to_allocvec(&(VERSION, self))
+    pub(super) fn encode(&self) -> Result<Vec<u8>, EncodeError> {
+        postcard::to_vec(&(VERSION, self))
     }
 
-    pub(super) fn decode(bytes: &[u8]) -> Result<Self, postcard::Error> {
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         match bytes.split_first() {
             Some((&VERSION, entry)) => decode_exact(entry),
-            Some(_) | None => Err(postcard::Error::DeserializeBadEncoding),
+            Some(_) | None => Err(serde::de::Error::custom("unknown version")),
         }
     }
 }
 
 /// Splits an encoded entry into entries that fit into the log. `transaction` is random.
-pub(super) fn split(transaction: u64, entry: Vec<u8>) -> Result<Vec<Vec<u8>>, postcard::Error> {
+pub(super) fn split(transaction: u64, entry: Vec<u8>) -> Result<Vec<Vec<u8>>, EncodeError> {
     if entry.len() <= ENTRY_BYTES {
         return Ok(vec![entry]);
     }
@@ -189,7 +189,7 @@ pub(super) fn split(transaction: u64, entry: Vec<u8>) -> Result<Vec<Vec<u8>>, po
 impl Applied {
     pub(super) fn encode(&self) -> Vec<u8> {
         // Values without maps and floats always have an encoding.
-        postcard::to_allocvec(self).unwrap_or_default()
+        postcard::to_vec(self).unwrap_or_default()
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Self {

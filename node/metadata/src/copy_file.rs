@@ -170,7 +170,7 @@ impl CopyFile {
     }
 
     fn append(&mut self, record: &Record) -> io::Result<()> {
-        let record = postcard::to_allocvec(record).map_err(io::Error::other)?;
+        let record = postcard::to_vec(record).map_err(io::Error::other)?;
         let length = u32::try_from(record.len()).map_err(io::Error::other)?;
         let mut bytes = [&length.to_le_bytes(), record.as_slice()].concat();
         let hash = chained(&self.hash, &bytes);

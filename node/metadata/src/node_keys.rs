@@ -31,7 +31,7 @@ impl NodeKeys {
             holder: holder.map_or_else(Vec::new, |bytes| bytes.to_vec()),
         };
         // Values without maps and floats always have an encoding.
-        postcard::to_allocvec(&(VERSION, encoded)).unwrap_or_default()
+        postcard::to_vec(&(VERSION, encoded)).unwrap_or_default()
     }
 
     /// `None` if the row is malformed, or a later version of Caxton wrote it.

@@ -86,7 +86,7 @@ pub struct DiskRow {
 
 fn encode(row: &impl Serialize) -> Vec<u8> {
     // Values without floats always have an encoding.
-    postcard::to_allocvec(&(VERSION, row)).unwrap_or_default()
+    postcard::to_vec(&(VERSION, row)).unwrap_or_default()
 }
 
 fn decode_row<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {

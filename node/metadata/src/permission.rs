@@ -181,7 +181,7 @@ pub(super) mod tests {
             control: Vec::new(),
         };
         let state = state.encode();
-        postcard::to_allocvec(&(state, Vec::<u8>::new())).unwrap()
+        postcard::to_vec(&(state, Vec::<u8>::new())).unwrap()
     }
 
     fn change(name: &str, bytes: Option<Vec<u8>>) -> Change {

@@ -295,7 +295,7 @@ impl Rows {
                 .collect(),
         };
         // Values without maps and floats always have an encoding.
-        move || postcard::to_allocvec(&(VERSION, encoded)).unwrap_or_default()
+        move || postcard::to_vec(&(VERSION, encoded)).unwrap_or_default()
     }
 
     /// As [`Self::encode`], for rows that were copied.
@@ -309,7 +309,7 @@ impl Rows {
                 .filter_map(|(name, revision, bytes)| Some((name, revision, bytes?)))
                 .collect(),
         };
-        postcard::to_allocvec(&(VERSION, encoded)).unwrap_or_default()
+        postcard::to_vec(&(VERSION, encoded)).unwrap_or_default()
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, DecodeRowsError> {
@@ -340,7 +340,7 @@ pub(super) enum DecodeRowsError {
     #[error("the replicated state has format {0}, which this node cannot read: update Caxton")]
     Newer(u8),
     #[error("the replicated state is malformed")]
-    Malformed(#[source] postcard::Error),
+    Malformed(#[source] crate::codec::DecodeError),
 }
 
 #[cfg(test)]

@@ -37,7 +37,7 @@ impl State {
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         // Values without maps and floats always have an encoding.
-        postcard::to_allocvec(&(0_u64, FORMAT, self)).unwrap_or_default()
+        postcard::to_vec(&(0_u64, FORMAT, self)).unwrap_or_default()
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeStateError> {

@@ -117,7 +117,7 @@ impl Survivor {
         former.extend(VoterRow::all(&self.rows).into_keys());
         let mut rows = self.rows.filtered(|name| !name.starts_with(VOTERS));
         // Numbers always have an encoding.
-        let former = postcard::to_allocvec(&former).unwrap_or_default();
+        let former = postcard::to_vec(&former).unwrap_or_default();
         rows.copy(
             rows.group(),
             rows.revision(),

@@ -267,7 +267,7 @@ impl Usage {
             conditions.push((name.clone(), row.as_ref().map_or(0, |row| row.revision)));
             let before = row.and_then(|row| decode(&row.bytes)).unwrap_or_default();
             let Amount { calls, units } = before.plus(*amount);
-            writes.insert(name, postcard::to_allocvec(&(calls, units)).ok());
+            writes.insert(name, postcard::to_vec(&(calls, units)).ok());
         }
         Change {
             conditions,

@@ -66,7 +66,7 @@ impl VoterFile {
 
     pub(super) fn write(self, folder: &Path) -> Result<(), VoterFileError> {
         let path = folder.join(FILE);
-        let file = postcard::to_allocvec(&self);
+        let file = postcard::to_vec(&self);
         let file = file.map_err(|_never| VoterFileError::Malformed(path.clone()))?;
         let bytes = [&[VERSION], &*file, &Digest::of(&file).0].concat();
         Ok(durable::write(&path, &bytes, 0o600)?)

@@ -30,7 +30,7 @@ impl VoterRow {
 
     pub(super) fn encode(&self) -> Vec<u8> {
         // Values without maps and floats always have an encoding.
-        postcard::to_allocvec(&(VERSION, self)).unwrap_or_default()
+        postcard::to_vec(&(VERSION, self)).unwrap_or_default()
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {

@@ -267,7 +267,7 @@ impl Partitions {
 
         let _staging = from.staging.lock().await;
         let agents: Vec<_> = records.iter().map(|one| one.address.clone()).collect();
-        let to = Some(partition).filter(|_| from.ledger.partition().is_none());
+        let to = from.ledger.partition().is_none().then_some(partition);
         let _leaving = Leaving::new(self, agents.clone(), to);
         // A message that was admitted for the agent, and is stored when it is staged, goes into one of these.
         let outboxes = agents

@@ -3,7 +3,7 @@
 use std::{io, os::unix::fs::FileExt as _};
 
 use caxton_files::DataFile;
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 
 /// The length of a database is a multiple of its smallest page.
 const PAGE_BYTES: u64 = 4_096;
@@ -23,27 +23,27 @@ pub(super) fn database_len(file: &DataFile) -> io::Result<u64> {
 }
 
 impl StorageBackend for DataBackend {
-    fn len(&self) -> io::Result<u64> {
-        database_len(&self.0)
+    fn len(&self) -> Result<u64, BackendError> {
+        Ok(database_len(&self.0)?)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.0.read_exact_at(out, offset)
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
+        Ok(self.0.read_exact_at(out, offset)?)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.0.set_len(len)
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
+        Ok(self.0.set_len(len)?)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
-        self.0.sync_data()
+    fn sync_data(&self) -> Result<(), BackendError> {
+        Ok(self.0.sync_data()?)
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.0.write_all_at(data, offset)
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        Ok(self.0.write_all_at(data, offset)?)
     }
 
-    fn close(&self) -> io::Result<()> {
-        self.0.unlock()
+    fn close(&self) -> Result<(), BackendError> {
+        Ok(self.0.unlock()?)
     }
 }

@@ -19,7 +19,7 @@ use std::{
 };
 
 use caxton_actors::ports::{Ledger as _, LedgerError, Mark, Settlement};
-use redb::{Builder, Database, DatabaseError, StorageBackend, StorageError};
+use redb::{BackendError, Builder, Database, DatabaseError, StorageBackend, StorageError};
 
 use super::{
     MessageState, Options, Store,
@@ -223,23 +223,23 @@ impl Disk {
 struct Handle(Arc<Mutex<Disk>>);
 
 impl StorageBackend for Handle {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.0.lock().unwrap().database.cache.len() as u64)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let disk = self.0.lock().unwrap();
         let start = usize::try_from(offset).unwrap();
         let bytes = disk
             .database
             .cache
             .get(start..start + out.len())
-            .ok_or(io::ErrorKind::UnexpectedEof)?;
+            .ok_or(io::Error::from(io::ErrorKind::UnexpectedEof))?;
         out.copy_from_slice(bytes);
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         let mut disk = self.0.lock().unwrap();
         disk.call()?;
         let len = usize::try_from(len).unwrap();
@@ -247,12 +247,12 @@ impl StorageBackend for Handle {
         Ok(())
     }
 
-    fn sync_data(&self) -> io::Result<()> {
-        self.0.lock().unwrap().flush(None)
+    fn sync_data(&self) -> Result<(), BackendError> {
+        Ok(self.0.lock().unwrap().flush(None)?)
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.0.lock().unwrap().write(None, offset, data)
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        Ok(self.0.lock().unwrap().write(None, offset, data)?)
     }
 }
 

@@ -10,7 +10,9 @@ use std::{
 
 use caxton_actors::ports::LedgerError;
 use caxton_files::{Access, DataFile, durable};
-use redb::{Builder, Database, DatabaseError, ReadableDatabase as _, StorageError};
+use redb::{
+    Builder, Database, DatabaseError, ReadableDatabase as _, ReadableTable as _, StorageError,
+};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::{
@@ -170,11 +172,11 @@ pub(super) fn adopt_log(database: &Database, id: &StoreId) -> Result<(), Storage
 /// Closes a store of an earlier format to the versions that wrote it.
 pub(super) fn raise_format(database: &Database) -> Result<(), StorageError> {
     let txn = database.begin_read().map_err(storage)?;
-    let row = txn.open_table(META).map_err(storage)?.get(META_FORMAT)?;
-    if row.is_some_and(|row| decode("meta", row.value()) == Ok(FORMAT)) {
+    let meta = txn.open_table(META).map_err(storage)?;
+    if (meta.get(META_FORMAT)?).is_some_and(|row| decode("meta", row.value()) == Ok(FORMAT)) {
         return Ok(());
     }
-    drop(txn);
+    drop((meta, txn));
     write_meta(database, &[(META_FORMAT, encode(&FORMAT))])
 }
 

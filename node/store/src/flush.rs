@@ -13,8 +13,6 @@
 //! read, so the writer reopens the database, which verifies it completely.
 
 use std::{
-    io,
-    ops::Bound,
     path::PathBuf,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
@@ -88,22 +86,22 @@ impl<B: StorageBackend> FlushedBackend<B> {
         Self { path, ..self }
     }
 
-    fn flush(&self, written: &[WrittenRange]) -> io::Result<()> {
+    fn flush(&self, written: &[WrittenRange]) -> Result<(), BackendError> {
         if let Some(path) = &self.path {
             write_slices(path, self.inner.len()?, written)?;
         }
         self.inner.sync_data()
     }
 
-    fn record_failure<T>(&self, done: io::Result<T>) -> io::Result<T> {
+    fn record_failure<T>(&self, done: Result<T, BackendError>) -> Result<T, BackendError> {
         if done.is_err() {
             self.has_failed.store(true, Ordering::Release);
         }
         done
     }
 
-    /// Rewrites ranges that may not be on the disk. Called before the first use, after redb has locked the file.
-    fn rewrite_doubtful(&self) -> io::Result<()> {
+    /// Rewrites ranges that may not be on the disk. Called before the first use, when the file is locked.
+    fn rewrite_doubtful(&self) -> Result<(), BackendError> {
         if self.is_rewritten.load(Ordering::Acquire) {
             return Ok(());
         }
@@ -116,7 +114,7 @@ impl<B: StorageBackend> FlushedBackend<B> {
         Ok(())
     }
 
-    fn rewrite(&self, ranges: &[WrittenRange]) -> io::Result<()> {
+    fn rewrite(&self, ranges: &[WrittenRange]) -> Result<(), BackendError> {
         if ranges.is_empty() {
             return Ok(());
         }
@@ -139,26 +137,26 @@ impl<B: StorageBackend> FlushedBackend<B> {
 }
 
 impl<B: StorageBackend> StorageBackend for FlushedBackend<B> {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.inner.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.rewrite_doubtful()?;
         if let Some(progress) = &self.progress {
             progress.read(out.len(), || self.inner.len().unwrap_or(0))?;
         }
         self.inner.read(offset, out)?;
-        self.checksums.verify(offset, out)
+        Ok(self.checksums.verify(offset, out)?)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.rewrite_doubtful()?;
         self.checksums.resized(len);
         self.record_failure(self.inner.set_len(len))
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         self.rewrite_doubtful()?;
         self.checksums.store(false);
         let fresh = std::mem::take(&mut self.unflushed.lock().fresh);
@@ -166,7 +164,7 @@ impl<B: StorageBackend> StorageBackend for FlushedBackend<B> {
             .inspect_err(|_| self.unflushed.lock().doubtful.extend(fresh))
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.rewrite_doubtful()?;
         // Record it before the write, because a failed write may have written a part.
         let range = WrittenRange {
@@ -180,37 +178,9 @@ impl<B: StorageBackend> StorageBackend for FlushedBackend<B> {
         Ok(())
     }
 
-    fn close(&self) -> io::Result<()> {
+    fn close(&self) -> Result<(), BackendError> {
         self.checksums
             .store(!self.has_failed.load(Ordering::Acquire));
         self.inner.close()
-    }
-
-    fn try_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool, BackendError> {
-        self.inner.try_lock_range(start, end)
-    }
-
-    fn try_lock_shared_range(
-        &self,
-        start: Bound<u64>,
-        end: Bound<u64>,
-    ) -> Result<bool, BackendError> {
-        self.inner.try_lock_shared_range(start, end)
-    }
-
-    fn lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
-        self.inner.lock_range(start, end)
-    }
-
-    fn lock_shared_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
-        self.inner.lock_shared_range(start, end)
-    }
-
-    fn unlock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
-        self.inner.unlock_range(start, end)
-    }
-
-    fn query_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool, BackendError> {
-        self.inner.query_lock_range(start, end)
     }
 }

@@ -9,7 +9,7 @@ use std::{
 };
 
 use caxton_files::{Access, DataFile};
-use redb::{Builder, Database, DatabaseError, StorageBackend, StorageError, backends::FileBackend};
+use redb::{Builder, Database, DatabaseError, StorageBackend, StorageError};
 
 use super::{
     backend::DataBackend,
@@ -184,7 +184,7 @@ impl Medium for FileMedium {
             // redb would create a new database in it and hide the loss.
             return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the file is empty").into());
         }
-        // redb locks it too, but the file must not change while it is checked here.
+        // The backend releases this lock when the database closes, also if readers keep the file open.
         match file.try_lock() {
             Ok(()) => {}
             Err(fs::TryLockError::WouldBlock) => return Err(DatabaseError::DatabaseAlreadyOpen),
@@ -200,10 +200,7 @@ impl Medium for FileMedium {
         let opened = if self.is_read_only {
             self.open_on(Overlay::new(file)?, verify)
         } else {
-            match file.direct().map(fs::File::try_clone) {
-                Some(direct) => self.open_on(FileBackend::new(direct?)?, verify),
-                None => self.open_on(DataBackend(file), verify),
-            }
+            self.open_on(DataBackend(file), verify)
         };
         if let Some(progress) = &self.progress {
             progress.finish();

@@ -11,7 +11,7 @@ use std::{
 };
 
 use caxton_files::DataFile;
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 
 use crate::backend::database_len;
 
@@ -88,14 +88,14 @@ impl Overlay {
 }
 
 impl StorageBackend for Overlay {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.content().len)
     }
 
-    fn read(&self, offset: u64, mut out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, mut out: &mut [u8]) -> Result<(), BackendError> {
         let content = self.content();
         if offset.saturating_add(out.len() as u64) > content.len {
-            return Err(io::ErrorKind::UnexpectedEof.into());
+            return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
         }
         read_file(&content.file, content.file_len, offset, out)?;
         for (block, start, len) in parts(offset, out.len()) {
@@ -109,7 +109,7 @@ impl StorageBackend for Overlay {
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         let mut content = self.content();
         content.blocks.retain(|offset, _| *offset < len);
         if let Some((offset, block)) = content.blocks.iter_mut().next_back() {
@@ -120,11 +120,11 @@ impl StorageBackend for Overlay {
         Ok(())
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         Ok(())
     }
 
-    fn write(&self, offset: u64, mut data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, mut data: &[u8]) -> Result<(), BackendError> {
         let mut content = self.content();
         content.len = content.len.max(offset.saturating_add(data.len() as u64));
         for (block, start, len) in parts(offset, data.len()) {

@@ -224,8 +224,7 @@ fn parse_name(name: &str) -> Option<Digest> {
     if digits.len() != 64 {
         return None;
     }
-    for (byte, pair) in bytes.iter_mut().zip(digits.chunks_exact(2)) {
-        let [high, low] = pair else { return None };
+    for (byte, [high, low]) in bytes.iter_mut().zip(digits.as_chunks().0) {
         *byte = (digit(*high)? << 4) | digit(*low)?;
     }
     Some(Digest(bytes))

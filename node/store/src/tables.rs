@@ -172,7 +172,9 @@ pub(super) fn encode<T: Serialize>(row: &T) -> Result<Vec<u8>, LedgerError> {
 /// # Errors
 /// As [`encode`].
 pub(super) fn encode_sized<T: Serialize>(row: &T, bytes: usize) -> Result<Vec<u8>, LedgerError> {
-    postcard::to_extend(&(ROW_VERSION, row), Vec::with_capacity(bytes)).map_err(unencodable)
+    let mut encoded = Vec::with_capacity(bytes);
+    postcard::to_extend(&(ROW_VERSION, row), &mut encoded).map_err(unencodable)?;
+    Ok(encoded)
 }
 
 /// Encodes a row of another version.
@@ -180,10 +182,10 @@ pub(super) fn encode_sized<T: Serialize>(row: &T, bytes: usize) -> Result<Vec<u8
 /// # Errors
 /// As [`encode`].
 pub(super) fn encode_as<T: Serialize>(version: u8, row: &T) -> Result<Vec<u8>, LedgerError> {
-    postcard::to_allocvec(&(version, row)).map_err(unencodable)
+    postcard::to_vec(&(version, row)).map_err(unencodable)
 }
 
-fn unencodable(error: postcard::Error) -> LedgerError {
+fn unencodable(error: impl std::fmt::Display) -> LedgerError {
     LedgerError::Unwritable(Arc::from(format!("cannot encode a row: {error}")))
 }
 

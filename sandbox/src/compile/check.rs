@@ -129,8 +129,9 @@ pub(crate) fn componentize(
     }
     let first_wasi = WASI_SNAPSHOT_PREVIEW1_ADAPTER_NAME;
     let needs_adapter = imports.iter().any(|name| name == first_wasi);
-    let encoder = wit_component::ComponentEncoder::default().validate(true);
+    let mut encoder = wit_component::ComponentEncoder::default();
     let component = encoder
+        .validate(true)
         .module(wasm)
         .and_then(|encoder| {
             if needs_adapter {
@@ -139,7 +140,7 @@ pub(crate) fn componentize(
                 Ok(encoder)
             }
         })
-        .and_then(|mut encoder| encoder.encode());
+        .and_then(wit_component::ComponentEncoder::encode);
     component.map_err(|error| match foreign {
         Some(name) => Refusal::unknown_import(name),
         None => match missing_export(&format!("{error:#}")) {

@@ -33,7 +33,6 @@ pub type Escape = fn(&str) -> String;
 
 /// Serves the node that has started this process through [`crate::Workers`]. MUST be the first thing that the process does: it
 /// closes all other files, and drops its privileges permanently.
-#[must_use]
 pub fn run_worker(escape: Option<Escape>) -> ExitCode {
     confine::close_inherited();
     match serve(escape) {

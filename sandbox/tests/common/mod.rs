@@ -294,7 +294,7 @@ fn with_world(text: &str, wit: &str, world: &str) -> Vec<u8> {
     let package = resolve.push_str("agent.wit", wit).unwrap();
     let world = resolve.select_world(&[package], Some(world)).unwrap();
     let encoding = wit_component::StringEncoding::UTF8;
-    wit_component::embed_component_metadata(&mut module, &resolve, world, encoding).unwrap();
+    wit_component::embed_component_metadata(&mut module, &resolve, world, encoding, false).unwrap();
     module
 }
 

@@ -58,7 +58,7 @@ impl LostFile {
             let _sent_again_otherwise = data_file::remove(&self.0);
             return;
         }
-        let bytes = postcard::to_allocvec(&(VERSION, rows)).unwrap_or_default();
+        let bytes = postcard::to_vec(&(VERSION, rows)).unwrap_or_default();
         if let Err(error) = durable::write(&self.0, &bytes, 0o600) {
             tracing::error!(%error, "changes that a restore has lost cannot be saved: keep this node running until the leader has them");
         }

@@ -66,7 +66,7 @@ impl Timeline {
 
     pub(super) fn encode(&self) -> Vec<u8> {
         // Values without maps and floats always have an encoding.
-        postcard::to_allocvec(&(VERSION, self)).unwrap_or_default()
+        postcard::to_vec(&(VERSION, self)).unwrap_or_default()
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
@@ -89,7 +89,7 @@ const TAG_BYTES: usize = 32;
 impl<'a> Stored<'a> {
     /// The version, the row, and a tag over both and the row's name.
     pub(super) fn encode(&self, name: &str, key: &hmac::Key) -> Vec<u8> {
-        let mut bytes = postcard::to_allocvec(&(VERSION, self)).unwrap_or_default();
+        let mut bytes = postcard::to_vec(&(VERSION, self)).unwrap_or_default();
         let tag = hmac::sign(key, &tagged(name, &bytes));
         bytes.extend_from_slice(tag.as_ref());
         bytes

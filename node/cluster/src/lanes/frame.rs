@@ -10,6 +10,7 @@ use caxton_actors::{
 use caxton_capabilities::{
     Address, ConversationId, Digest, EntityId, MessageId, Name, ParseNameError, Principal, TraceId,
 };
+use caxton_metadata::codec::{DecodeError, EncodeError};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -147,8 +148,8 @@ impl From<ParseNameError> for Malformed {
     }
 }
 
-impl From<postcard::Error> for Malformed {
-    fn from(_error: postcard::Error) -> Self {
+impl From<DecodeError> for Malformed {
+    fn from(_error: DecodeError) -> Self {
         Self
     }
 }
@@ -190,7 +191,7 @@ pub(super) fn encode_message(
     token: Option<TokenReference<'_>>,
     own: Option<TokenReference<'_>>,
     flag: bool,
-) -> Result<Vec<u8>, postcard::Error> {
+) -> Result<Vec<u8>, EncodeError> {
     let head = Head {
         id: *envelope.id.uuid().as_bytes(),
         conversation: *envelope.conversation.uuid().as_bytes(),
@@ -212,19 +213,19 @@ pub(super) fn encode_message(
     };
     let mut bytes = Vec::with_capacity(HEAD_BYTES + envelope.content.len());
     bytes.push(MESSAGE);
-    let mut bytes = postcard::to_extend(&head, bytes)?;
+    postcard::to_extend(&head, &mut bytes)?;
     bytes.extend_from_slice(&envelope.content);
     Ok(bytes)
 }
 
-pub(super) fn encode_repeated(repeated: &RepeatedRequest) -> Result<Vec<u8>, postcard::Error> {
+pub(super) fn encode_repeated(repeated: &RepeatedRequest) -> Result<Vec<u8>, EncodeError> {
     let repeated = Repeated {
         request: *repeated.request.uuid().as_bytes(),
         conversation: *repeated.conversation.uuid().as_bytes(),
         operator: repeated.operator.as_str(),
         content: repeated.content.0,
     };
-    postcard::to_extend(&repeated, vec![REPEATED])
+    postcard::to_vec(&(REPEATED, repeated))
 }
 
 /// Reads the fields of a message, and its content, after the first byte.

@@ -7,6 +7,7 @@ use std::{
 };
 
 use caxton_mesh::lane::{Done, Lane, LaneEnd, SendError, Unsent};
+use caxton_metadata::codec::EncodeError;
 
 use super::{
     parts::{PART_BYTES, split},
@@ -51,7 +52,7 @@ impl Outgoing {
     pub(super) fn send(
         &self,
         open: impl Fn() -> Option<OpenLane>,
-        encode: impl Fn(&mut SentTokens) -> Result<Vec<u8>, postcard::Error>,
+        encode: impl Fn(&mut SentTokens) -> Result<Vec<u8>, EncodeError>,
         mut done: Done,
     ) -> Option<Arc<Lane>> {
         let mut locked = self.state();

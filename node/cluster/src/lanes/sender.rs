@@ -17,6 +17,7 @@ use caxton_mesh::{
     lane::{Done, Lane, LaneEnd, SendError, Ticket},
     membership::{State, View},
 };
+use caxton_metadata::codec::EncodeError;
 use futures_util::future::BoxFuture;
 use tokio::{sync::Mutex, time::Instant};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -60,11 +61,7 @@ struct MessageLane {
 
 impl MessageLane {
     /// Sends what `encode` returns.
-    fn send(
-        &self,
-        encode: impl Fn(&mut SentTokens) -> Result<Vec<u8>, postcard::Error>,
-        done: Done,
-    ) {
+    fn send(&self, encode: impl Fn(&mut SentTokens) -> Result<Vec<u8>, EncodeError>, done: Done) {
         let open = || open(&self.mesh, &self.member, MESSAGES).ok();
         if let Some(lane) = self.outgoing.send(open, encode, done) {
             let waiting = self.outgoing.clone();
@@ -276,7 +273,7 @@ pub(super) fn encode(
     message: &RemoteMessage,
     tokens: &mut SentTokens,
     flag: bool,
-) -> Result<Vec<u8>, postcard::Error> {
+) -> Result<Vec<u8>, EncodeError> {
     let token = message.token.as_ref().and_then(|token| tokens.refer(token));
     let own = message.own.as_ref().and_then(|own| tokens.refer(own));
     let (token, own) = (token.as_ref(), own.as_ref());

@@ -275,9 +275,9 @@ fn state_of_the_first_format_names_no_control_node() {
         [""; 0].to_vec(),
         vec![7_u8],
     );
-    let state = postcard::to_allocvec(&fields).unwrap();
+    let state = postcard::to_vec(&fields).unwrap();
     let signature = sign_statement(ours.mesh_intermediate(), CONTEXT, &state).unwrap();
-    let bytes = postcard::to_allocvec(&Signed { state, signature }).unwrap();
+    let bytes = postcard::to_vec(&Signed { state, signature }).unwrap();
     let expected = State {
         version: 6,
         former_access: vec![7],
@@ -427,13 +427,13 @@ fn state_without_a_known_revocation_is_rejected() {
 #[test]
 fn state_of_a_later_format_is_reported_as_newer() {
     let ours = authority();
-    let body = postcard::to_allocvec(&(0_u64, 3_u64, "whatever follows")).unwrap();
+    let body = postcard::to_vec(&(0_u64, 3_u64, "whatever follows")).unwrap();
     let signature = sign_statement(ours.mesh_intermediate(), CONTEXT, &body).unwrap();
     let signed = Signed {
         state: body,
         signature,
     };
-    let bytes = postcard::to_allocvec(&signed).unwrap();
+    let bytes = postcard::to_vec(&signed).unwrap();
     let held = held(&ours, 5);
     assert_eq!(held.next(&bytes, now()), Err(StateError::Newer(3)));
     // Signed values have one exact encoding.

@@ -76,9 +76,9 @@ pub(crate) fn write(
         applied: meta.last_log_id,
         membership: meta.last_membership.clone(),
     };
-    let damaged = |_: postcard::Error| SnapshotError::Damaged(path(folder));
+    let damaged = |_unencodable| SnapshotError::Damaged(path(folder));
     let mut file = MAGIC.to_vec();
-    file = postcard::to_extend(&header, file).map_err(damaged)?;
+    postcard::to_extend(&header, &mut file).map_err(damaged)?;
     file.extend_from_slice(contents);
     let sum = checksum(&file);
     file.extend_from_slice(&sum);

@@ -157,10 +157,14 @@ impl ReplicatedState {
 }
 
 /// Encodes the removed members and the owner's state.
-pub(crate) fn join(removed: &BTreeSet<VoterId>, state: &[u8]) -> Result<Vec<u8>, postcard::Error> {
-    let mut contents = postcard::to_stdvec(removed)?;
-    contents.extend_from_slice(state);
-    Ok(contents)
+pub(crate) fn join(
+    removed: &BTreeSet<VoterId>,
+    state: &[u8],
+) -> Result<Vec<u8>, impl std::error::Error + Send + Sync + use<>> {
+    postcard::to_vec(removed).map(|mut contents| {
+        contents.extend_from_slice(state);
+        contents
+    })
 }
 
 pub(super) fn split(contents: &[u8]) -> Option<(BTreeSet<VoterId>, &[u8])> {

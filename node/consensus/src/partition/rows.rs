@@ -38,7 +38,7 @@ pub(super) fn position(head: &Head) -> io::Result<SnapshotMeta> {
 
 /// The head of a copy at this position.
 pub(super) fn head(voter: VoterId, meta: &SnapshotMeta) -> io::Result<Head> {
-    let position = postcard::to_stdvec(&(&meta.last_log_id, &meta.last_membership));
+    let position = postcard::to_vec(&(&meta.last_log_id, &meta.last_membership));
     Ok(Head {
         voter: voter.0,
         index: meta.last_log_id.map_or(0, |id| id.index()),

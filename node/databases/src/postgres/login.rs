@@ -24,13 +24,8 @@ async fn secured(client: &Client, mut stream: Stream, host: &str) -> Result<Stre
     stream.write_all(&SSL_REQUEST).await?;
     match stream.read_u8().await? {
         b'S' => client.secure(stream, host).await.map_err(|failure| {
-            let is_of_name = failure.reason.contains("not valid for name");
-            let remedy = if is_of_name {
-                "; the node treats each `sslmode` with TLS as `verify-full`, so the URL needs a name in the certificate"
-            } else {
-                ""
-            };
-            failure.kind.because(format!("{failure}{remedy}")).into()
+            let remedy = "the node treats each `sslmode` with TLS as `verify-full`, so it verifies the certificate and its name";
+            failure.kind.because(format!("{failure}; {remedy}")).into()
         }),
         b'N' => Err(denied(
             "the server does not offer TLS: turn it on there, or add `?sslmode=disable` to the URL",

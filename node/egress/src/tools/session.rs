@@ -68,13 +68,13 @@ impl Allowance {
         let refilled = |left: usize| Some((left + MESSAGE_BYTES_MAX).min(4 * MESSAGE_BYTES_MAX));
         let _always = self
             .0
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, refilled);
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, refilled);
     }
 
     pub(super) fn take(&self, bytes: usize) -> bool {
         let taken = self
             .0
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| {
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, |left| {
                 left.checked_sub(bytes)
             });
         taken.is_ok()

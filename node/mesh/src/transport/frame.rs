@@ -159,7 +159,7 @@ pub(crate) fn length(head: [u8; 4], max: usize) -> Result<usize, TooLong> {
 
 /// A value as the contents of a frame.
 pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_allocvec(value).expect("these types have an encoding")
+    postcard::to_vec(value).expect("these types have an encoding")
 }
 
 /// The value in a frame. Fields that a later version has added at its end are ignored.

@@ -156,7 +156,7 @@ impl Archive {
         let (mut agents, mut shards) = (BTreeMap::new(), Vec::new());
         let remote: BTreeSet<_> = self.devices.iter().map(|(agent, _)| agent).collect();
         for ledger in &self.ledgers {
-            let constraint = Some(&ledger.constraint).filter(|_| !anywhere);
+            let constraint = (!anywhere).then_some(&ledger.constraint);
             for record in &ledger.agents {
                 let agent = record.address.without_entity().into_owned();
                 if !wanted.contains(&agent) {

@@ -41,7 +41,7 @@ impl Archive {
                 format!("agent `{source}` is a remote agent, or the backup has only its entities");
             return Err(ArchiveError::Source(reason));
         };
-        let constraint = Some(ledger.constraint.clone()).filter(|_| !anywhere);
+        let constraint = (!anywhere).then(|| ledger.constraint.clone());
         Ok(encode(
             &Step::Check(vec![(copy.clone(), constraint.unwrap_or_default())]),
             &[],

@@ -32,7 +32,7 @@ pub(super) enum Call {
 /// A value, followed by `rest`.
 pub(crate) fn encode(value: &impl Serialize, rest: &[u8]) -> Vec<u8> {
     // Values without floats always have an encoding.
-    let mut bytes = postcard::to_allocvec(value).unwrap_or_default();
+    let mut bytes = postcard::to_vec(value).unwrap_or_default();
     bytes.extend_from_slice(rest);
     bytes
 }

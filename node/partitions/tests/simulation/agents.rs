@@ -80,7 +80,7 @@ fn envelope(receiver: Agent, message: Message) -> Arc<Envelope> {
         in_reply_to: None,
         reply_by: None,
         content_type: "text/plain".into(),
-        content: postcard::to_allocvec(&message).unwrap().into(),
+        content: postcard::to_vec(&message).unwrap().into(),
         delivery: Delivery::AtLeastOnce,
         tokens: Vec::new(),
         behalf: Vec::new(),
@@ -187,7 +187,7 @@ impl SimulatedHost {
         to: PartitionId,
         call: &Call,
     ) -> Result<(), LedgerError> {
-        let (service, request) = (self.service()?, postcard::to_allocvec(call).unwrap());
+        let (service, request) = (self.service()?, postcard::to_vec(call).unwrap());
         let is_served = match service.leader_of(to) {
             Some(node) if node == *service.own() => {
                 Arc::clone(self).serve(&node, &request).await.is_ok()
@@ -309,10 +309,10 @@ impl Led {
         }
         settlement
             .writes
-            .insert(format!("{count:012}"), postcard::to_allocvec(&message).ok());
+            .insert(format!("{count:012}"), postcard::to_vec(&message).ok());
         settlement
             .writes
-            .insert("count".to_owned(), postcard::to_allocvec(&count).ok());
+            .insert("count".to_owned(), postcard::to_vec(&count).ok());
         let next = PartitionId(agent.0 + PAIRS);
         let forwarded = (OutboxId::of(&address_of(next)).id, envelope(next, message));
         settlement

@@ -6,7 +6,7 @@ use caxton_capabilities::{
     SessionId,
     hex::{hex, unhex},
 };
-use hmac::{Mac as _, SimpleHmac};
+use hmac::{KeyInit as _, Mac as _, SimpleHmac};
 use sha3::Sha3_256;
 use zeroize::Zeroizing;
 

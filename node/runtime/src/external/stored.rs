@@ -206,8 +206,9 @@ impl From<StoredReply> for Message {
     }
 }
 
-fn encoded(value: &impl Serialize, before: Vec<u8>) -> Vec<u8> {
-    postcard::to_io(value, before).expect("texts, numbers and lists have an encoding")
+fn encoded(value: &impl Serialize, mut bytes: Vec<u8>) -> Vec<u8> {
+    postcard::to_extend(value, &mut bytes).expect("texts, numbers and lists have an encoding");
+    bytes
 }
 
 pub(super) fn append(event: ExternalEvent, bytes: &mut Vec<u8>) {

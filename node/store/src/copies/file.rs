@@ -7,7 +7,7 @@ use std::{
 };
 
 use caxton_files::DataFile;
-use redb::{Builder, DatabaseError, backends::InMemoryBackend};
+use redb::{Builder, CompactionMode, DatabaseError, backends::InMemoryBackend};
 
 use super::{Copies, CopyError};
 use crate::{
@@ -61,7 +61,9 @@ impl CopiesFile {
         let opened = catch_unwind(AssertUnwindSafe(|| {
             let mut database = self.medium.open(Verify::Everything)?;
             if compact {
-                database.compact().map_err(file::storage)?;
+                database
+                    .compact(CompactionMode::Balanced)
+                    .map_err(file::storage)?;
             }
             Ok::<_, DatabaseError>(Copies::new(database, Arc::clone(&self.meter))?)
         }));

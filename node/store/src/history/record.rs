@@ -41,11 +41,10 @@ pub(super) fn write<T: Row>(bytes: &mut Vec<u8>, row: &T) -> bool {
     let before = bytes.len();
     bytes.extend([0; HEAD_BYTES]);
     bytes.push(T::VERSION);
-    let written = postcard::to_extend(row, std::mem::take(bytes));
-    let Ok(extended) = written else {
+    if postcard::to_extend(row, bytes).is_err() {
+        bytes.truncate(before);
         return false; // Cannot happen with our types.
-    };
-    *bytes = extended;
+    }
     let body = bytes.get(before + HEAD_BYTES..).unwrap_or_default();
     let (length, sum) = (body.len(), checksum(body));
     if length > BODY_BYTES_MAX {
@@ -263,7 +262,7 @@ pub(super) mod tests {
 
     #[test]
     fn log_line_of_an_earlier_version_is_read() {
-        let content = postcard::to_allocvec(&(
+        let content = postcard::to_vec(&(
             AgentId::from_uuid(uuid::Uuid::from_u128(1)),
             7_u64,
             "2026-11-21T12:00:01.234567Z",
@@ -271,7 +270,7 @@ pub(super) mod tests {
             "two words",
         ));
         let content = content.unwrap();
-        let about = postcard::to_allocvec(&(Some("msg_2"), Some("0af8"))).unwrap();
+        let about = postcard::to_vec(&(Some("msg_2"), Some("0af8"))).unwrap();
         let mut bytes = sealed(1, &content);
         bytes.extend(sealed(2, &[content, about].concat()));
         let new = LineRow {

@@ -9,7 +9,6 @@ use redb::{
 
 use super::{
     Order, TableKey,
-    key::Borrowed,
     layer::{Keys, Layer, Row, Scanned, merged},
 };
 use crate::{
@@ -37,7 +36,7 @@ impl<K: TableKey> Stored<K> {
     ) -> Result<impl Iterator<Item = Scanned<'table, K>> + use<'table, K>, StorageError> {
         let (first, last) = (keys.0.as_ref(), keys.1.as_ref());
         let keys = (first.map(K::borrowed), last.map(K::borrowed));
-        let rows = ReadableTable::range::<Borrowed<'_, K>>(&self.0, keys)?;
+        let rows = ReadableTable::range(&self.0, keys)?;
         Ok(order
             .of(rows)
             .map(|row| row.map(|(key, row)| (K::owned(key.value()), Row::Stored(row)))))
@@ -211,7 +210,7 @@ impl<K: TableKey> RecentRows for Table<K> {
         while let Some((first, _)) = rest.first() {
             let from = || Bound::Included(first.borrowed());
             let next = table
-                .range::<Borrowed<'_, K>>((from(), Bound::Unbounded))?
+                .range((from(), Bound::Unbounded))?
                 .next()
                 .transpose()?
                 .map(|(key, _)| K::owned(key.value()));

@@ -58,7 +58,8 @@ pub(super) fn partial_success(response: &[u8]) -> Option<(u64, String)> {
 /// The text in the response to a refused export (`google.rpc.Status`).
 pub(super) fn status_message(response: &[u8]) -> Option<String> {
     let (_, words) = read_field(response, 2)?;
-    Some(str::from_utf8(words).ok()?.chars().take(300).collect()).filter(|_| !words.is_empty())
+    let words = str::from_utf8(words).ok()?;
+    (!words.is_empty()).then(|| words.chars().take(300).collect())
 }
 
 impl Message {

@@ -287,7 +287,7 @@ fn stored_format_is_stable() {
         &[0, 1, 5, 1, 97],
         &[9; 32],
     ];
-    assert_eq!(postcard::to_allocvec(&entries).unwrap(), bytes.concat());
+    assert_eq!(postcard::to_vec(&entries).unwrap(), bytes.concat());
 }
 
 #[test]

@@ -24,7 +24,7 @@ impl Announcement {
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
-        postcard::to_allocvec(&(VERSION, self)).expect("numbers, texts and lists have an encoding")
+        postcard::to_vec(&(VERSION, self)).expect("numbers, texts and lists have an encoding")
     }
 
     fn applied_of(&self, node: &str) -> u64 {
