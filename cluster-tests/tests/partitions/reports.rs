@@ -5,7 +5,7 @@ use std::{cell::Cell, time::Duration};
 use anyhow::{Context as _, Result};
 use caxton_api::{
     codes, paths,
-    types::{Agent, Member, Page},
+    types::{Agent, Card, Member, Page},
 };
 use caxton_cli::client::Request;
 use caxton_cluster_tests::{
@@ -96,6 +96,15 @@ fn only_pinned_agents_are_missing_after_a_failover() -> Result<()> {
         let led = led.await?.name;
         site.until_healthy().await?;
         site.inject(Fault::Kill, 2).await?;
+        // Clients keep a list of cards, so it is never incomplete.
+        match operator
+            .client
+            .call::<Page<Card>>(Request::get(paths::CARDS))
+            .await
+        {
+            Ok(cards) => assert_eq!(cards.items.len(), 6),
+            Err(error) => assert_eq!(error.code, codes::NOT_READY.code),
+        }
         // The command waits for the next leader.
         operator.control(paths::AGENT_STOP, &led).await?;
         let complete = until("a complete list", async || {

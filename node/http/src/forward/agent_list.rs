@@ -10,6 +10,7 @@ use axum::{
     response::Response,
 };
 use caxton_api::{
+    codes,
     operations::{List, Merge},
     types::Page,
 };
@@ -63,14 +64,18 @@ impl Forwarding {
             let body =
                 body.map_err(|error| Failure::internal("the response cannot be merged", &error))?;
             let page = serde_json::from_slice::<Page<Listed>>(&body).ok();
-            let page = page.filter(|page| page.missing_nodes.is_empty());
-            let gap = page.map_or_else(Vec::new, |page| {
+            let page = page.filter(|page| list == List::Cards || page.missing_nodes.is_empty());
+            let gap = page.as_ref().map_or_else(Vec::new, |page| {
                 let mut agents = self.locations().agents_of(selection.tenant.as_ref());
-                retain_omitted(&mut agents, &page, selection.cursor.as_deref());
+                retain_omitted(&mut agents, page, selection.cursor.as_deref());
                 agents.retain(&is_listed);
                 agents
             });
-            let has_gap = !gap.is_empty();
+            let silent = page.map(|page| page.missing_nodes).unwrap_or_default();
+            if list == List::Cards {
+                self.refuse_failover(&gap, !silent.is_empty())?;
+            }
+            let has_gap = !gap.is_empty() && silent.is_empty();
             match pauses.next().filter(|_| has_gap) {
                 Some(pause) => sleep(Duration::from_millis(pause)).await,
                 None if has_gap => {
@@ -83,6 +88,22 @@ impl Forwarding {
                 }
                 None => return Ok(Response::from_parts(head, body.into())),
             }
+        }
+    }
+
+    /// Clients keep a list of cards, and their protocols cannot say that it is incomplete. So it fails if agents of a partition are
+    /// `omitted` because that has no leader, or a node has not answered. A new leader may have been asked just before its election.
+    fn refuse_failover(&self, omitted: &[Address], lacks_node: bool) -> Answer<()> {
+        let mut placed = omitted
+            .iter()
+            .filter_map(|agent| self.locations().partition_of(agent));
+        match placed.find(|(_, id)| lacks_node || self.locations().running_leader_of(*id).is_none())
+        {
+            Some((_, id)) => Err(Failure::new(
+                codes::NOT_READY,
+                format!("the agents of partition {id} cannot be listed during its failover"),
+            )),
+            None => Ok(()),
         }
     }
 

@@ -112,6 +112,11 @@ impl Locations {
         self.partitions.as_deref().zip(partition)
     }
 
+    /// The leader of a partition, unless it is down.
+    pub(super) fn running_leader_of(&self, partition: PartitionId) -> Option<Name> {
+        self.gateway.running_leader_of(partition)
+    }
+
     /// The agents in partitions, of one tenant or of all.
     pub(super) fn agents_of(&self, tenant: Option<&TenantId>) -> Vec<Address> {
         let partitions = self.partitions.as_ref();
