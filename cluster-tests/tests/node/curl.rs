@@ -7,7 +7,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
-use caxton_cluster_tests::NodeProcess;
+use caxton_cluster_tests::{NodeProcess, operator::until};
 use caxton_testing::needs;
 use serde_json::Value;
 
@@ -71,10 +71,10 @@ fn assert_problem(got: &Got, what: &str) {
     }
 }
 
-#[test]
-fn curl_is_served_over_tls_1_3_only() -> Result<()> {
+#[tokio::test]
+async fn curl_is_served_over_tls_1_3_only() -> Result<()> {
     needs!(Curl);
-    let (_home, node, _) = node()?;
+    let (home, node, _) = node()?;
     for (version, flag) in [("1.1", "--http1.1"), ("2", "--http2")] {
         let live = curl(&node, &[flag, "--tlsv1.3"], "/health/live")?;
         assert_eq!(
@@ -89,6 +89,8 @@ fn curl_is_served_over_tls_1_3_only() -> Result<()> {
         (35, 0),
         "a failed handshake: {old:?}"
     );
+    let is_logged = async || Ok(home.log()?.contains("the API needs TLS 1.3").then_some(()));
+    until("a warning", is_logged).await?;
     let plain = curl(
         &node,
         &[

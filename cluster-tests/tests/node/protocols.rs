@@ -197,3 +197,54 @@ async fn every_error_of_openais_paths_has_the_message_that_its_clients_show() ->
     }
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tasks_are_listed_by_page_and_filter_for_a_key_that_may_read() -> Result<()> {
+    let (home, _node, admin) = configured("")?;
+    succeed(
+        &home,
+        "caxton agent deploy demo:script --name jobs --entities --description Runs",
+    )?;
+    let path = fill(paths::A2A, &["default", "jobs"]);
+    let rpc = |method: &str, params: Value| json!({ "jsonrpc": "2.0", "id": 1, "method": method, "params": params });
+    for (entity, script) in [("a", "say one"), ("b", "fail two"), ("a", "say three")] {
+        let message = json!({ "message": { "messageId": script, "contextId": entity, "parts": [{ "text": script }] } });
+        call(&admin, "POST", &path, rpc("SendMessage", message)).await?;
+    }
+    let list = async |params: Value| call(&admin, "POST", &path, rpc("ListTasks", params)).await;
+    let contexts = |page: &Value| {
+        let tasks = page["result"]["tasks"].as_array().into_iter().flatten();
+        String::from_iter(tasks.filter_map(|task| task["contextId"].as_str()))
+    };
+    for (params, expected) in [
+        (json!({}), "aba"),
+        (json!({ "contextId": "a" }), "aa"),
+        (json!({ "status": "TASK_STATE_FAILED" }), "b"),
+        (
+            json!({ "statusTimestampAfter": "2999-01-01T00:00:00Z" }),
+            "",
+        ),
+    ] {
+        let page = list(params).await?;
+        assert_eq!(contexts(&page), expected, "{page}");
+        assert!(page["result"]["tasks"][0].get("artifacts").is_none());
+    }
+    let first = list(json!({ "pageSize": 2, "includeArtifacts": true })).await?;
+    assert_eq!(
+        first["result"]["tasks"][0]["artifacts"][0]["parts"][0]["text"],
+        "three"
+    );
+    let rest = list(json!({ "pageToken": first["result"]["nextPageToken"] })).await?;
+    assert_eq!([contexts(&first), contexts(&rest)], ["ab", "a"]);
+    assert_eq!(
+        list(json!({ "pageSize": 0 })).await?["error"]["code"],
+        -32602
+    );
+
+    let key = json!({ "name": "shop", "scopes": ["send default/jobs"] });
+    let key = call(&admin, "POST", paths::API_KEYS, key).await?;
+    let shop = with_key(&admin, Some(text(&key, "key")?))?;
+    let refused = call(&shop, "POST", &path, rpc("ListTasks", json!({}))).await?;
+    assert_eq!(refused["error"]["code"], -32004, "{refused}");
+    Ok(())
+}

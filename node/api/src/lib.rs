@@ -11,6 +11,7 @@ pub mod queries;
 mod reference;
 pub mod resources;
 pub mod types;
+pub mod waits;
 pub mod whole;
 
 /// Path of the local socket within the data folder: the node's user and root can use a part of the API there without a

@@ -17,6 +17,7 @@ use caxton_actors::{
 use caxton_api::{
     paths,
     types::{ReplyEvent, SendMessage, Sent},
+    waits::HEAD_WITHIN,
 };
 use caxton_capabilities::{MessageId, PolicyAction, ResourceId, TraceId};
 use futures_util::{
@@ -24,6 +25,7 @@ use futures_util::{
     future::{BoxFuture, OptionFuture},
     stream::BoxStream,
 };
+use tokio::time::timeout;
 
 use self::follower::{FollowedEvent, FollowedRequest, Progress};
 use super::{
@@ -130,9 +132,9 @@ pub(crate) async fn stream_reply(call: &Call) -> Answer<Response> {
         trace,
         sent: 0,
     };
-    match parts.step().await {
-        Step::Ended(Some(Err(failure))) => return Err(failure),
-        step => parts.first = Some(step),
+    match timeout(HEAD_WITHIN, parts.step()).await.ok() {
+        Some(Step::Ended(Some(Err(failure)))) => return Err(failure),
+        step => parts.first = step,
     }
     let rights = StreamRights {
         context: Arc::clone(context),
@@ -172,6 +174,7 @@ struct Parts {
 }
 
 impl Parts {
+    /// Cancel safe.
     async fn step(&mut self) -> Step {
         loop {
             if self.run.is_none()

@@ -6,7 +6,16 @@
 
 mod browsers;
 
-use std::{convert::Infallible, net::SocketAddr, path::Path, sync::Arc, time::Duration};
+use std::{
+    convert::Infallible,
+    net::SocketAddr,
+    path::Path,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
 
 use axum::{
     Router,
@@ -24,7 +33,11 @@ use tokio::{
     net::{TcpListener, TcpStream},
     time::{Instant, sleep, timeout},
 };
-use tokio_rustls::{LazyConfigAcceptor, rustls::server::Acceptor, server::TlsStream};
+use tokio_rustls::{
+    LazyConfigAcceptor,
+    rustls::{self, server::Acceptor},
+    server::TlsStream,
+};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tower::ServiceExt as _;
 
@@ -45,6 +58,7 @@ use super::{
     protocols::InnerRoutes,
     request_body::{Exchange, Kept},
     routes::routes,
+    streams::X_ACCEL_BUFFERING,
     write_timeout::WriteTimeout,
 };
 use crate::{app::App, report::report};
@@ -108,6 +122,7 @@ async fn serve_until_stopped(
         context,
         app: Arc::clone(&app),
         tasks,
+        warned_minute: AtomicU64::new(0),
     });
     let slots = ConnectionSlots::new(app.config.api.connections_max);
     loop {
@@ -172,9 +187,23 @@ struct Server {
     context: Arc<HandlerContext>,
     app: Arc<App>,
     tasks: Tasks,
+    /// When an incompatible client was last reported; 0 for never.
+    warned_minute: AtomicU64,
+}
+
+/// Whether a handshake has failed for want of a common version or algorithm.
+fn is_incompatible(error: &std::io::Error) -> bool {
+    let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
+    matches!(cause, Some(rustls::Error::PeerIncompatible(_)))
 }
 
 impl Server {
+    /// True once a minute, because any stranger can cause the warning.
+    fn is_warning_due(&self) -> bool {
+        let minute = 1 + self.context.now_ns() / 60_000_000_000;
+        self.warned_minute.swap(minute, Ordering::Relaxed) != minute
+    }
+
     async fn connection(&self, socket: TcpStream, peer: SocketAddr, slot: ConnectionSlot) {
         let api = &self.app.config.api;
         let _slower_without = socket.set_nodelay(true);
@@ -187,6 +216,11 @@ impl Server {
         };
         match timeout(api.header_timeout, accept).await {
             Ok(Ok(stream)) => self.requests(stream, peer, slot).await,
+            Ok(Err(error)) if is_incompatible(&error) && self.is_warning_due() => tracing::warn!(
+                %peer,
+                %error,
+                "a client cannot connect, because the API needs TLS 1.3: give nginx `proxy_ssl_protocols TLSv1.3`"
+            ),
             Ok(Err(error)) => tracing::debug!(%peer, %error, "TLS handshake failed"),
             Err(_elapsed) => tracing::debug!(%peer, "TLS handshake took too long"),
         }
@@ -270,7 +304,11 @@ fn expand_admin_path(uri: &mut Uri) {
     }
 }
 
+/// Whether the body is produced over time: events, or a late document after its keep-alives.
 fn is_stream(answer: &Response<Body>) -> bool {
-    let events = HeaderValue::from_static("text/event-stream");
-    answer.headers().get(header::CONTENT_TYPE) == Some(&events)
+    let (events, headers) = (
+        HeaderValue::from_static("text/event-stream"),
+        answer.headers(),
+    );
+    headers.get(header::CONTENT_TYPE) == Some(&events) || headers.contains_key(X_ACCEL_BUFFERING)
 }

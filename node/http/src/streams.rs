@@ -3,7 +3,7 @@
 //! Each event has an `id` that grows, so that gaps are visible. A client that falls behind gets a last event `lagged`
 //! and is disconnected, so that events do not pile up in memory. A stream ends when the caller loses the right to it.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{convert::Infallible, sync::Arc};
 
 use axum::{
     http::{HeaderName, HeaderValue},
@@ -13,6 +13,7 @@ use axum::{
     },
 };
 use caxton_access::service::InForce;
+use caxton_api::waits::KEEP_ALIVE;
 use caxton_cluster::state::SignedState;
 use futures_util::stream;
 use serde::Serialize;
@@ -24,10 +25,8 @@ use super::{
     permit::{HandlerContext, RequestedAction},
 };
 
-/// How often a silent stream sends a comment, for proxies and to detect clients that are gone.
-const KEEP_ALIVE: Duration = Duration::from_secs(15);
 /// Disables buffering of the stream in nginx.
-const X_ACCEL_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
+pub(super) const X_ACCEL_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 
 /// The next event of a stream.
 #[derive(Debug)]

@@ -2,6 +2,7 @@
 
 pub(super) mod card;
 mod documents;
+mod list;
 mod updates;
 
 use std::time::Duration;
@@ -18,6 +19,7 @@ use super::{
     client::{Client, success},
     jsonrpc::{self, Call, Error},
     response::{self, Refusal},
+    waiting::Form,
 };
 use crate::json::{event, field, is_true, shown, text};
 
@@ -33,12 +35,17 @@ const CANCEL_CHECKS_MAX: usize = 25;
 const CANCEL_PAUSE: Duration = Duration::from_millis(200);
 
 pub(super) async fn call(request: Request) -> Response {
-    match Call::parse(&request.body) {
-        Ok(call) => respond(&request, &call)
-            .await
-            .unwrap_or_else(|error| error.respond(&call.id)),
-        Err(error) => error.respond(&Value::Null),
-    }
+    let call = match Call::parse(&request.body) {
+        Ok(call) => call,
+        Err(error) => return error.respond(&Value::Null),
+    };
+    let is_stream = matches!(&*call.method, "SendStreamingMessage" | "SubscribeToTask");
+    let patience = request.patience();
+    let response = async move {
+        let responded = respond(&request, &call).await;
+        responded.unwrap_or_else(|error| error.respond(&call.id))
+    };
+    patience.respond(Form::of(is_stream), response).await
 }
 
 async fn respond(request: &Request, Call { id, method, params }: &Call) -> Result<Response, Error> {
@@ -75,12 +82,7 @@ async fn respond(request: &Request, Call { id, method, params }: &Call) -> Resul
         "SubscribeToTask" => return agent.subscribe(id, params).await,
         "GetTask" => documents::task(&agent.run(params).await?),
         "CancelTask" => documents::task(&agent.cancel(params).await?),
-        "ListTasks" => {
-            return Err(Error::new(
-                UNSUPPORTED_OPERATION,
-                "tasks cannot be listed here: use GET /api/v1/runs",
-            ));
-        }
+        "ListTasks" => list::tasks(&agent, params).await?,
         "GetExtendedAgentCard" => {
             return Err(Error::new(
                 UNSUPPORTED_OPERATION,

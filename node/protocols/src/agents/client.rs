@@ -96,7 +96,7 @@ impl Client {
         read(self.post(paths::MESSAGES, message, Some(WAIT_MS)).await?).await
     }
 
-    /// Returns with the first event.
+    /// Returns with the head of the stream.
     pub(super) async fn stream(&self, message: SendMessage) -> Result<Events, Refusal> {
         self.post(paths::REPLY_STREAM, message, Some(WAIT_MS))
             .await
@@ -107,15 +107,17 @@ impl Client {
         read(self.get(&fill(paths::CARD, &[tenant, agent])).await?).await
     }
 
-    /// The protocols cannot say that a list is incomplete, so it waits for a failover. The agents of a node that stays down are omitted.
+    /// The protocols cannot say that a list is incomplete, so it waits for a failover. Agents that are pinned to a node that stays down are omitted.
     pub(super) async fn cards(&self, cursor: Option<&str>) -> Result<Page<Card>, Refusal> {
         let cursor = cursor
             .map(|cursor| fill("&cursor={}", &[cursor]))
             .unwrap_or_default();
         let path = format!("{}?limit={CARDS_PER_PAGE}{cursor}", paths::CARDS);
-        let deadline = Instant::now() + LIST_FAILOVER;
+        let mut deadline = None;
         loop {
             let page: Page<Card> = read(self.get(&path).await?).await?;
+            // The first page may have waited for an election already.
+            let deadline = *deadline.get_or_insert_with(|| Instant::now() + LIST_FAILOVER);
             if page.missing_nodes.is_empty() || Instant::now() >= deadline {
                 return Ok(page);
             }
@@ -141,6 +143,25 @@ impl Client {
             codes::TOO_LARGE,
             "too many agents for one list: use a key with a scope",
         ))
+    }
+
+    /// Succeeds if the caller may read the agent.
+    pub(super) async fn check_read(&self, tenant: &str, agent: &str) -> Result<(), Refusal> {
+        self.get(&fill(paths::AGENT, &[tenant, agent]))
+            .await
+            .map(drop)
+    }
+
+    /// A page that lacks the runs of no node.
+    pub(super) async fn runs(&self, query: &str) -> Result<Page<Run>, Refusal> {
+        let page: Page<Run> = read(self.get(&format!("{}?{query}", paths::RUNS)).await?).await?;
+        if let Some(missing) = page.missing_nodes.first() {
+            return Err(Refusal::new(
+                codes::NOT_READY,
+                format!("the runs of {missing} cannot be listed now"),
+            ));
+        }
+        Ok(page)
     }
 
     pub(super) async fn run(&self, id: &str) -> Result<Run, Refusal> {

@@ -14,8 +14,6 @@ pub(super) enum Event {
     Part(Box<Message>),
     /// Only so many parts stay valid.
     Reset(usize),
-    /// The stream is silent.
-    KeepAlive,
     /// The last event.
     Result(Box<Sent>),
 }
@@ -41,7 +39,13 @@ impl Events {
             let mut pairs = self.unread.get(searched..).unwrap_or_default().windows(2);
             if let Some(at) = pairs.position(|pair| pair == b"\n\n") {
                 let event: Vec<u8> = self.unread.drain(..searched + at + 2).collect();
-                return parse(&String::from_utf8_lossy(&event));
+                let event = String::from_utf8_lossy(&event);
+                if let Some(data) = event.lines().find_map(|line| line.strip_prefix("data: ")) {
+                    return parse(data);
+                }
+                // A keep-alive.
+                searched = 0;
+                continue;
             }
             searched = self.unread.len().saturating_sub(1);
             match self.body.next().await {
@@ -63,10 +67,7 @@ fn interrupted(cause: &str) -> Refusal {
     )
 }
 
-fn parse(event: &str) -> Result<Event, Refusal> {
-    let Some(data) = event.lines().find_map(|line| line.strip_prefix("data: ")) else {
-        return Ok(Event::KeepAlive);
-    };
+fn parse(data: &str) -> Result<Event, Refusal> {
     match serde_json::from_str(data).unwrap_or_default() {
         ReplyEvent {
             part: Some(part), ..
@@ -103,7 +104,6 @@ mod tests {
                 .collect();
             let mut events = Events::new(Body::from_stream(stream::iter(chunks)));
             let mut next = || events.next().now_or_never().unwrap();
-            assert!(matches!(next(), Ok(Event::KeepAlive)));
             assert!(matches!(next(), Ok(Event::Reset(3))));
             assert!(next().unwrap_err().message.contains("not read it in time"));
             assert!(next().unwrap_err().message.contains("a node has stopped"));

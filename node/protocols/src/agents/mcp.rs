@@ -14,6 +14,7 @@ use super::{
     client::{json_in, success},
     jsonrpc::{self, Call, Error},
     response::{self, Refusal},
+    waiting::Form,
 };
 use crate::{
     json::{field, items, shown, text, with},
@@ -29,10 +30,14 @@ pub(super) async fn call(request: Request) -> Response {
         Ok(call) => call,
         Err(error) => return error.respond(&Value::Null),
     };
-    match result(&request, &call).await {
-        Ok(result) => response::json(200, &jsonrpc::result(&call.id, &result)),
-        Err(error) => error.respond(&call.id),
-    }
+    let patience = request.patience();
+    let response = async move {
+        match result(&request, &call).await {
+            Ok(result) => response::json(200, &jsonrpc::result(&call.id, &result)),
+            Err(error) => error.respond(&call.id),
+        }
+    };
+    patience.respond(Form::Json, response).await
 }
 
 async fn result(request: &Request, call: &Call) -> Result<Value, Error> {

@@ -6,6 +6,7 @@
 //!   transcript         turns parts that a run can withdraw into text that only grows
 //!   client             the operations of the REST API that they need
 //!     events             reads its streams
+//!   waiting            the head and keep-alives of a slow answer
 //!   response           JSON, streams and refusals
 //! ```
 
@@ -17,6 +18,7 @@ mod mcp;
 mod openai;
 mod response;
 mod transcript;
+mod waiting;
 
 use std::{fmt, sync::Arc};
 
@@ -58,6 +60,10 @@ impl fmt::Debug for Request {
 impl Request {
     fn client(&self) -> client::Client {
         client::Client::new(Arc::clone(&self.api))
+    }
+
+    fn patience(&self) -> waiting::Patience {
+        waiting::Patience::of(&self.headers)
     }
 
     fn header(&self, name: &str) -> Option<&str> {

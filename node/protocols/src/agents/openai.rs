@@ -13,8 +13,9 @@ use super::{
     Request,
     client::success,
     events::{Event, Events},
-    response::{self, KEEP_ALIVE, Refusal},
+    response::{self, Refusal},
     transcript::{Diverged, Transcript},
+    waiting::Form,
 };
 use crate::{
     chat::{self, DONE, ResponseHead},
@@ -45,23 +46,35 @@ pub(super) async fn list_models(request: Request) -> Response {
 }
 
 pub(super) async fn complete(request: Request) -> Response {
-    completion(&request).await.unwrap_or_else(|refusal| {
-        let mut response = refusal.respond(&error(&refusal));
-        // OpenAI's clients repeat such requests. Without a key of their own that would be a second message.
-        let is_safe = refusal.status == 429
-            || (refusal.status > 502 && request.header("idempotency-key").is_some());
-        if !is_safe {
-            response
-                .headers_mut()
-                .insert("x-should-retry", HeaderValue::from_static("false"));
+    let body: Value = match serde_json::from_slice(&request.body) {
+        Ok(body) => body,
+        Err(error) => {
+            let refusal = Refusal::new(codes::BAD_REQUEST, format!("invalid body: {error}"));
+            return refused(&request, &refusal);
         }
-        response
-    })
+    };
+    let (patience, form) = (request.patience(), Form::of(is_true(&body, "/stream")));
+    let response = async move {
+        let completed = completion(&request, body).await;
+        completed.unwrap_or_else(|refusal| refused(&request, &refusal))
+    };
+    patience.respond(form, response).await
 }
 
-async fn completion(request: &Request) -> Result<Response, Refusal> {
-    let body: Value = serde_json::from_slice(&request.body)
-        .map_err(|error| Refusal::new(codes::BAD_REQUEST, format!("invalid body: {error}")))?;
+fn refused(request: &Request, refusal: &Refusal) -> Response {
+    let mut response = refusal.respond(&error(refusal));
+    // OpenAI's clients repeat such requests. Without a key of their own that would be a second message.
+    let is_safe = refusal.status == 429
+        || (refusal.status > 502 && request.header("idempotency-key").is_some());
+    if !is_safe {
+        response
+            .headers_mut()
+            .insert("x-should-retry", HeaderValue::from_static("false"));
+    }
+    response
+}
+
+async fn completion(request: &Request, body: Value) -> Result<Response, Refusal> {
     let invalid = |reason| Refusal::new(codes::BAD_REQUEST, reason);
     check(&body).map_err(invalid)?;
     let message = message_of(receiver(request, &body).await?, &body);
@@ -240,7 +253,6 @@ impl Chunks {
             }
         };
         match self.events.next().await? {
-            Event::KeepAlive => Ok((KEEP_ALIVE.to_owned(), false)),
             Event::Part(part) => Ok((chunk(self.transcript.push(text_of(&part)?)?), false)),
             Event::Reset(keep) => {
                 self.transcript.reset(keep);

@@ -11,8 +11,8 @@ use futures_util::{StreamExt as _, stream::BoxStream};
 use http::{HeaderValue, StatusCode, header};
 use serde_json::Value;
 
-/// A comment, which keeps proxies from closing a silent stream.
-pub(super) const KEEP_ALIVE: &str = ":\n\n";
+pub(super) const JSON: &str = "application/json";
+pub(super) const EVENT_STREAM: &str = "text/event-stream";
 
 /// Why a request has no result. Each protocol gives it its own form.
 #[derive(Clone, Debug)]
@@ -63,20 +63,12 @@ impl From<Problem> for Refusal {
 
 pub(super) fn json(status: u16, body: &Value) -> Response {
     let status = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-    (
-        status,
-        [(header::CONTENT_TYPE, "application/json")],
-        body.to_string(),
-    )
-        .into_response()
+    (status, [(header::CONTENT_TYPE, JSON)], body.to_string()).into_response()
 }
 
 /// Each item has any number of whole events.
 pub(super) fn events(items: BoxStream<'static, String>) -> Response {
-    let headers = [
-        ("content-type", "text/event-stream"),
-        ("x-accel-buffering", "no"),
-    ];
+    let headers = [(header::CONTENT_TYPE, EVENT_STREAM)];
     let items = items.filter(|item| std::future::ready(!item.is_empty()));
     (headers, Body::from_stream(items.map(Ok::<_, Infallible>))).into_response()
 }

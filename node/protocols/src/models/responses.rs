@@ -55,7 +55,7 @@ fn add_item(turns: &mut Vec<Turn>, item: &Value, next: Option<&Value>) -> Result
         "reasoning" => return Ok(()),
         "item_reference" if id.starts_with(REASONING) => return Ok(()),
         "item_reference" => {
-            let unknown = "the node stores no items: send the item itself, or set `store` to false";
+            let unknown = "the node stores no items: send the item itself, or set `store` to false. With the AI SDK, use `openai.chat(MODEL)`; `openai(MODEL)` needs @ai-sdk/openai 3.0.73, and a history with its reasoning";
             let following = next.and_then(|next| text(next, "/id").strip_prefix(REASONING));
             let whole = following.filter(|following| following.starts_with(id));
             Turn::new(

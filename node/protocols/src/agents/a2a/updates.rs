@@ -11,7 +11,7 @@ use crate::{
         client::Client,
         events::{Event, Events},
         jsonrpc::{self, Error},
-        response::{self, KEEP_ALIVE, Refusal},
+        response::{self, Refusal},
     },
     json::{event, with},
 };
@@ -72,7 +72,6 @@ impl Updates {
     async fn next(&mut self, opening: Opening) -> Result<(String, Option<Events>), Refusal> {
         let mut events = opening.await?;
         let text = match events.next().await? {
-            Event::KeepAlive => KEEP_ALIVE.to_owned(),
             Event::Part(part) => {
                 let part = documents::part(&part);
                 self.parts.push(part.to_string());
