@@ -651,7 +651,7 @@ keys:
     #region:
 
     # File with the credentials, as `~/.aws/credentials` or `aws configure export-credentials` has them. It is read for
-    # each call.
+    # each call. Unset: the role of a pod, from AWS_ROLE_ARN and AWS_WEB_IDENTITY_TOKEN_FILE.
     #credentials_file:
 
     # Instead of the region's public endpoint: an https URL.

@@ -71,8 +71,19 @@ def slow_completion(environ):
     yield "<Error><Code>InternalError</Code></Error>"
 
 
+def assume_role(form):
+    """Grants the credentials for two seconds to the token in FOLDER/accepted."""
+    if (form["RoleArn"], form["WebIdentityToken"]) != ("arn:aws:iam::1:role/caxton", (FOLDER / "accepted").read_text().strip()):
+        return refusal("InvalidIdentityToken", 400)
+    end = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() + 2))
+    fields = {"AccessKeyId": CREDENTIALS.access_key, "SecretAccessKey": CREDENTIALS.secret_key, "SessionToken": CREDENTIALS.token, "Expiration": end}
+    return Response("".join(f"<{name}>{value}</{name}>" for name, value in fields.items()))
+
+
 @Request.application
 def checked(request):
+    if request.path == "/sts":
+        return assume_role(request.form)
     if not (is_signed(request) and is_intact(request)):
         return refusal("SignatureDoesNotMatch", 403)
     if request.method == "PUT" and (FOLDER / "full").exists():

@@ -14,6 +14,7 @@ pub(crate) struct Aws {
     answers: BufReader<ChildStdout>,
     /// The settings of a node for it, as a mapping of YAML.
     pub(crate) settings: String,
+    pub(crate) url: String,
 }
 
 impl Drop for Aws {
@@ -36,12 +37,14 @@ impl Aws {
             process,
             answers,
             settings: String::new(),
+            url: String::new(),
         };
         let (url, credentials) = (aws.line()?, folder.join("credentials"));
         aws.settings = format!(
             "{{region: eu-central-1, endpoint: '{url}', credentials_file: {}}}",
             credentials.display()
         );
+        aws.url = url;
         Ok(aws)
     }
 

@@ -254,3 +254,43 @@ fn backup_counts_if_its_completion_is_slow_and_its_answer_is_lost() -> Result<()
     )
     .map(drop)
 }
+
+#[test]
+fn role_of_a_pod_is_assumed_again_with_its_current_token() -> Result<()> {
+    needs!(Moto);
+    let mut home = Home::new(binary())?;
+    let mut aws = Aws::start("s3", home.path())?;
+    let bucket = json!({"Bucket": "acme", "CreateBucketConfiguration": {"LocationConstraint": "eu-central-1"}});
+    aws.call("create_bucket", bucket)?;
+    let s3 = format!("{{region: eu-central-1, endpoint: '{}'}}", aws.url);
+    configure(
+        &mut home,
+        &format!("to: 's3://acme/a', every: 4s, keep: 1, s3: {s3}"),
+    )?;
+    succeed(
+        &home,
+        "echo first.token | tee token >accepted; chmod 644 token",
+    )?;
+    home.set("AWS_ROLE_ARN", "arn:aws:iam::1:role/caxton".to_owned());
+    home.set(
+        "AWS_WEB_IDENTITY_TOKEN_FILE",
+        home.path().join("token").display().to_string(),
+    );
+    home.set("AWS_ENDPOINT_URL_STS", format!("{}/sts", aws.url));
+    let _node = home.start_node(&[])?;
+    until_check(&home, "backup is s3://acme/a/caxton-")?;
+
+    succeed(&home, "echo second.token >accepted")?;
+    until_check(
+        &home,
+        "AssumeRoleWithWebIdentity failed with 400 InvalidIdentityToken",
+    )?;
+    let before = home.log()?.matches("stored a scheduled backup").count();
+    succeed(&home, "echo second.token >token")?;
+    until(
+        &home,
+        &format!("test $(grep -c 'stored a scheduled backup' node.log) -gt {before}"),
+    )?;
+    assert!(!home.log()?.contains("first.token"));
+    Ok(())
+}

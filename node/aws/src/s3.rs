@@ -15,7 +15,10 @@ use http::Method;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::{task::spawn_blocking, time::sleep};
 
-use crate::service::{AwsError, Service, within};
+use crate::{
+    service::{AwsError, Service, within},
+    xml::{element, elements},
+};
 
 /// A larger file is uploaded in parts of this size, or of the size that needs at most [`PARTS_MAX`]. One part is in memory.
 const PART_BYTES: u64 = 8 << 20;
@@ -36,33 +39,6 @@ const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'.')
     .remove(b'_')
     .remove(b'~');
-
-/// The texts of the elements with this name. The answers of S3 are too regular to need a parser.
-fn elements(xml: &str, name: &str) -> Vec<String> {
-    let (start, end) = (format!("<{name}>"), format!("</{name}>"));
-    let texts = xml
-        .split(&start)
-        .skip(1)
-        .filter_map(|rest| rest.split_once(&end));
-    let entities = [
-        ("&lt;", "<"),
-        ("&gt;", ">"),
-        ("&quot;", "\""),
-        ("&#34;", "\""),
-        ("&apos;", "'"),
-        ("&amp;", "&"),
-    ];
-    let plain = |text: &str| {
-        entities
-            .iter()
-            .fold(text.to_owned(), |text, (from, to)| text.replace(from, to))
-    };
-    texts.map(|(text, _)| plain(text)).collect()
-}
-
-fn element(xml: &str, name: &str) -> Option<String> {
-    elements(xml, name).into_iter().next()
-}
 
 fn encoded(text: &str) -> String {
     utf8_percent_encode(text, RESERVED).to_string()

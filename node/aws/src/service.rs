@@ -1,6 +1,6 @@
 //! One request to a service of AWS, and its error.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use caxton_config::{AwsSettings, Config};
 use caxton_egress::{CallFailure, Client, Destination, Network, Response};
@@ -17,7 +17,10 @@ use tokio_util::{
 };
 use zeroize::Zeroizing;
 
-use crate::signature::{Credentials, Scope};
+use crate::{
+    role::Role,
+    signature::{Credentials, Scope},
+};
 
 /// The largest answer in JSON is a secret of 64 KiB, of which each byte may be escaped.
 const JSON_BYTES_MAX: usize = 512 << 10;
@@ -109,12 +112,18 @@ pub async fn within<T>(
     timeout(limit, request).await.unwrap_or_else(late)
 }
 
+fn host(service: &str, region: &str) -> String {
+    let country = if region.starts_with("cn-") { ".cn" } else { "" };
+    format!("{service}.{region}.amazonaws.com{country}")
+}
+
 /// A service in a region, with connections of its own.
 #[derive(Debug)]
 pub struct Service {
     client: Client,
     name: &'static str,
     pub(crate) settings: AwsSettings,
+    role: Option<Role>,
     _connections: DropGuard,
 }
 
@@ -137,23 +146,28 @@ impl Service {
             )),
             name,
             settings: settings.clone(),
+            role: (settings.role.as_ref())
+                .map(|role| Role::new(role, &host("sts", &settings.region))),
             _connections: stop.drop_guard(),
         })
     }
 
     /// The public host of the service in its region.
     pub(crate) fn host(&self) -> String {
-        let region = &self.settings.region;
-        let country = if region.starts_with("cn-") { ".cn" } else { "" };
-        format!("{}.{region}.amazonaws.com{country}", self.name)
+        host(self.name, &self.settings.region)
     }
 
     /// The file is read for each request, so that another program can renew it.
-    fn credentials(&self) -> Result<Credentials, AwsError> {
+    async fn credentials(&self) -> Result<Arc<Credentials>, AwsError> {
+        if let Some(role) = &self.role {
+            return role
+                .credentials(&self.client, Environment::new().now())
+                .await;
+        }
         let file = self.settings.credentials_file.as_deref();
         let text = file.map_or_else(|| Err("not set".to_owned()), read_secret);
         let credentials = text.and_then(|text| Credentials::parse(text.expose()));
-        credentials.map_err(|why| {
+        credentials.map(Arc::new).map_err(|why| {
             AwsError::Settings(format!("`{}`: {why}", self.settings.credentials_key))
         })
     }
@@ -166,7 +180,7 @@ impl Service {
         body: Vec<u8>,
         bytes_max: usize,
     ) -> Result<Response, AwsError> {
-        let credentials = self.credentials()?;
+        let credentials = self.credentials().await?;
         let to = Destination::parse(url).map_err(|failure| AwsError::Settings(failure.reason))?;
         let scope = Scope {
             region: &self.settings.region,

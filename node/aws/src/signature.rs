@@ -26,6 +26,14 @@ pub(super) struct Scope<'a> {
 }
 
 impl Credentials {
+    pub(super) fn temporary(id: String, secret: String, session: String) -> Self {
+        Self {
+            id,
+            secret: secret.into(),
+            session: Some(session),
+        }
+    }
+
     /// Reads the JSON of `credential_process`, or a shared credentials file: its only profile, or `default`.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let json: Option<Value> = serde_json::from_str(text).ok();

@@ -57,7 +57,7 @@ impl KeyProviders {
             ],
             KeyProvider::AwsKms => vec![
                 ("keys.aws_kms.region", !self.aws_kms.region.is_empty()),
-                aws,
+                (aws.0, self.aws_kms.secret_file().is_some()),
             ],
             KeyProvider::GoogleKms => vec![
                 (

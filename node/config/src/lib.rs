@@ -80,7 +80,7 @@ mod yaml;
 mod tests;
 
 pub use api_access::{Algorithms, ApiLimits, JwksUrl, Jwt, JwtKeys, Names, RateMax};
-pub use aws::AwsSettings;
+pub use aws::{AwsRole, AwsSettings};
 pub use backup::BackupLocation;
 pub use certificates::{NamedCertificate, expired_certificates, named_certificates};
 pub use check::{Api, Config, Export, ExportTo, Mesh, Node, Tls};

@@ -97,13 +97,23 @@ pub fn network_settings(config: &Config) -> Result<NetworkSettings, String> {
 /// # Errors
 /// It is missing, empty, too large, or open to others.
 pub fn read_secret(path: &Path) -> Result<Secret, String> {
-    let unreadable =
-        |why: &dyn std::fmt::Display| format!("`{}` cannot be read: {why}", path.display());
     secret_file::check(path)
-        .map_err(|error| unreadable(&error))?
+        .map_err(|error| unreadable(path, &error))?
         .map_err(|exposed| exposed.to_string())?;
+    read_token(path)
+}
+
+fn unreadable(path: &Path, why: &dyn std::fmt::Display) -> String {
+    format!("`{}` cannot be read: {why}", path.display())
+}
+
+/// Reads a secret from a file whose owner and mode the platform chooses, such as the token of a pod.
+///
+/// # Errors
+/// The file cannot be read, or is empty.
+pub fn read_token(path: &Path) -> Result<Secret, String> {
     let text = durable::read_text(path, SECRET_BYTES_MAX)
-        .map_err(|error| unreadable(std::error::Error::source(&error).unwrap_or(&error)))?;
+        .map_err(|error| unreadable(path, std::error::Error::source(&error).unwrap_or(&error)))?;
     match text.trim() {
         "" => Err(format!("`{}` is empty", path.display())),
         secret => Ok(Secret::of(secret.to_owned())),

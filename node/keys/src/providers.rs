@@ -203,7 +203,7 @@ impl Providers {
                 Arc::new(Pkcs11::open(module, &keys.pkcs11.token, pin_file)?),
             ));
         }
-        if keys.aws_kms.credentials_file.is_some() {
+        if keys.aws_kms.secret_file().is_some() {
             let service = caxton_aws::Service::open(config, "kms", &keys.aws_kms);
             let service =
                 service.map_err(|error| OpenProvidersError::Network(error.to_string()))?;

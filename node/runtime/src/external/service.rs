@@ -124,11 +124,12 @@ fn key_files(config: &Config) -> Vec<PathBuf> {
         &config
             .s3
             .as_ref()
-            .and_then(|aws| aws.credentials_file.clone()),
+            .and_then(|aws| aws.secret_file().cloned()),
         &config
             .secrets_manager
             .as_ref()
-            .and_then(|aws| aws.credentials_file.clone()),
+            .and_then(|aws| aws.secret_file().cloned()),
+        &config.keys.aws_kms.secret_file().cloned(),
         &config.node.certificate.as_ref().map(|tls| tls.key.clone()),
         &config.api.tls.as_ref().map(|tls| tls.key.clone()),
     ];
