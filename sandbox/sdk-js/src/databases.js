@@ -17,8 +17,22 @@ export class DatabaseError extends Failed {
   }
 }
 
-/** JSON would turn these into `null`, or fail. @param {string} _name @param {unknown} value */
-function asParameter(_name, value) {
+/** Whether JSON would turn it into `null` or `{}`. @param {unknown} value @param {boolean} isInList */
+function isLost(value, isInList) {
+  if (value === undefined) return isInList;
+  if (value instanceof Date) return Number.isNaN(value.getTime());
+  if (ArrayBuffer.isView(value)) return !(value instanceof Uint8Array);
+  if (typeof value === 'function' || typeof value === 'symbol') return true;
+  return [Map, Set, ArrayBuffer, RegExp, Promise, Error].some((kind) => value instanceof kind);
+}
+
+/** Refuses what JSON would lose, and gives a text to what it has no form for. @this {any} @param {string} name @param {unknown} value */
+function asParameter(name, value) {
+  // `value` is what `toJSON` has made of it.
+  const given = this[name];
+  if (isLost(given instanceof Date ? given : value, Array.isArray(this))) {
+    throw new TypeError(`a parameter cannot be ${Object.prototype.toString.call(given)}: pass a plain value`);
+  }
   if (typeof value === 'bigint' || (typeof value === 'number' && !Number.isFinite(value))) return String(value);
   if (!(value instanceof Uint8Array)) return value;
   return `\\x${Array.from(value, (byte) => byte.toString(16).padStart(2, '0')).join('')}`;

@@ -23,7 +23,9 @@ test('parameters reach the database as values', () => {
   const sent = ["';--", null, '\\x00ff', '1970-01-01T00:00:00.000Z', '1152921504606846976', 'NaN', [1, 2], { a: true }];
   const result = inReaction(node, () => shop.query('SELECT', ...given));
   assert.deepEqual(result, { rows: [{ sql: 'SELECT', parameters: sent }], count: 1 });
-  inReaction(node, () => assert.throws(() => shop.query('SELECT', /** @type {any} */ (undefined)), TypeError));
+  for (const lost of [undefined, [undefined], new Date(NaN), { a: new Set([1]) }, new Map(), new Float32Array(1), () => 1]) {
+    inReaction(node, () => assert.throws(() => shop.query('SELECT', /** @type {any} */ (lost)), TypeError));
+  }
 });
 
 test('unexpected number of rows is an error with a code', () => {

@@ -1,6 +1,7 @@
 """The tenant's databases of PostgreSQL and Redis. The node holds their passwords and connections."""
 
 import base64
+import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -91,6 +92,9 @@ def _parameter(value: object) -> Any:
         return [_parameter(element) for element in value]
     if isinstance(value, Mapping):
         return {name: _parameter(member) for name, member in value.items()}
+    if isinstance(value, float) and not math.isfinite(value):
+        # JSON has no such numbers.
+        return str(value)
     if value is None or isinstance(value, (str, int, float)):
         return value
     # By name, so that a program need not contain these modules.

@@ -1,0 +1,184 @@
+"""One table of values, from programs in JavaScript and Python to real servers and back.
+
+PostgreSQL has another time zone, date style and encoding than the node, and is also reached through PgBouncer.
+"""
+
+import glob
+import json
+import os
+import shutil
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+import pytest
+from test_libraries import HERE, run
+
+TEXT = "Zoë '\";\\"
+DOCUMENT = '{"id": 1234567890123456789, "price": 0.12345678901234567890123}'
+PRICE = "0.12345678901234567890123"
+# The name of a value in the programs, the type of its column, the text that the server then has, and the value in the row.
+ROWS = [
+    ("text", "text", TEXT, TEXT),
+    ("empty", "text", "", ""),
+    ("null", "text", "NULL", None),
+    ("false", "boolean", "false", False),
+    ("integer", "integer", "-7", -7),
+    ("large", "bigint", "9223372036854775807", "9223372036854775807"),
+    ("float", "float8", "0.30000000000000004", 0.1 + 0.2),
+    ("infinite", "float8", "-Infinity", "-Infinity"),
+    ("nan", "float8", "NaN", "NaN"),
+    ("decimal", "numeric", "0.100000000000000000001", "0.100000000000000000001"),
+    ("bytes", "bytea", "\\x00ff41", "\\x00ff41"),
+    ("time", "timestamp", "2030-03-04 12:00:00.25", "2030-03-04 12:00:00.25"),
+    ("time", "timestamptz", "2030-03-04 12:00:00.25+00", "2030-03-04 12:00:00.25+00"),
+    ("empty-list", "jsonb", "[]", []),
+    ("empty-list", "text[]", "{}", "{}"),
+    ("list", "text[]", '{"a,b",NULL,"\\""}', '{"a,b",NULL,"\\""}'),
+    ("list", "jsonb", '["a,b", null, "\\""]', ["a,b", None, '"']),
+    ("nested", "integer[]", "{{1},{2}}", "{{1},{2}}"),
+    ("object", "jsonb", '{"a": [], "b": {"c": null}}', {"a": [], "b": {"c": None}}),
+]
+REFUSED = [
+    ("list", "text", "42804"),
+    ("float", "integer", "22P02"),
+    ("large", "integer", "22003"),
+    *((name, "jsonb", "TypeError") for name in ["set", "set-inside", "foreign", "invalid"]),
+]
+COLUMNS = {kind: f"c{at}" for at, kind in enumerate(dict.fromkeys(row[1] for row in ROWS))}
+WORDS = [
+    ("text", TEXT),
+    ("empty", ""),
+    ("integer", "-7"),
+    ("large", "9223372036854775807"),
+    ("float", "0.30000000000000004"),
+    ("bytes", [0, 255, 65]),
+]
+POOLER = """
+[databases]
+shop = host=127.0.0.1 port={direct}
+[pgbouncer]
+listen_addr = 127.0.0.1
+listen_port = {pooled}
+unix_socket_dir =
+auth_type = trust
+auth_file = users.txt
+pool_mode = transaction
+server_round_robin = 1
+"""
+POSTGRES = Path(sorted(glob.glob("/usr/lib/postgresql/*/bin"))[-1])
+# PostgreSQL and PgBouncer do not run as root.
+USER = {"user": "nobody"} if os.geteuid() == 0 else {}
+
+
+def free_port():
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return listener.getsockname()[1]
+
+
+@contextmanager
+def process(*words, **options):
+    with subprocess.Popen(words, **options) as started:
+        try:
+            yield started
+        finally:
+            started.terminate()
+
+
+def until_succeeds(*words):
+    deadline = time.monotonic() + 60
+    while subprocess.run(words, capture_output=True).returncode:
+        assert time.monotonic() < deadline, words
+        time.sleep(0.05)
+
+
+class Site:
+    def __init__(self, folder, stack):
+        self.folder, self.ports = folder, {name: free_port() for name in ["direct", "pooled", "cache"]}
+        self.start_servers(stack)
+        self.environment = {"HOME": str(folder / "home"), "PATH": "/usr/bin:/bin"}
+        (folder / "home").mkdir()
+        settings = {"CAXTON_EGRESS_ALLOW_PRIVATE": "127.0.0.1", "CAXTON_COMPILE_CPU_MAX": "3m", "CAXTON_COMPILE_WALL_MAX": "5m"}
+        start = [os.environ["TEST_BINARY"], "node", "start", "--listen", "127.0.0.1:0", "--output", "ndjson"]
+        node = process(*start, env=self.environment | settings, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
+        assert stack.enter_context(node).stdout.readline()
+        for name in ["direct", "pooled"]:
+            self.caxton("database", "add", name, "--url", self.url(name))
+        self.caxton("database", "add", "cache", "--url", f"redis://127.0.0.1:{self.ports['cache']}")
+
+    def start_servers(self, stack):
+        options = {"cwd": self.folder, "stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL, **USER}
+        subprocess.run([POSTGRES / "initdb", "-D", "data", "-U", "app", "-E", "LATIN1", "--no-locale", "-N"], check=True, **options)
+        (self.folder / "pooler.ini").write_text(POOLER.format(**self.ports))
+        (self.folder / "users.txt").write_text('"app" ""\n')
+        settings = ["TimeZone=America/New_York", "DateStyle=SQL,DMY", "extra_float_digits=0", "bytea_output=escape"]
+        for words in [
+            [POSTGRES / "postgres", "-D", "data", "-F", "-k", "", "-p", str(self.ports["direct"]), *(f"--{one}" for one in settings)],
+            ["/usr/sbin/pgbouncer", "pooler.ini"],
+            ["redis-server", "--bind", "127.0.0.1", "--port", str(self.ports["cache"]), "--save", ""],
+        ]:
+            stack.enter_context(process(*words, **options))
+        until_succeeds("psql", self.url("direct").replace("/shop", "/postgres"), "-c", "CREATE DATABASE shop")
+        until_succeeds("psql", self.url("pooled"), "-c", "SELECT")
+        until_succeeds("redis-cli", "-p", str(self.ports["cache"]), "PING")
+        self.sql(f"CREATE TABLE cells ({', '.join(f'{name} {kind}' for kind, name in COLUMNS.items())})")
+
+    def url(self, name):
+        return f"postgres://app@127.0.0.1:{self.ports[name]}/shop?sslmode=disable"
+
+    def sql(self, statement):
+        formats = "SET client_encoding = UTF8; SET TimeZone = UTC; SET DateStyle = ISO; SET extra_float_digits = 3; SET bytea_output = hex"
+        return run("psql", "-XAtq", "-P", "null=NULL", self.url("direct"), "-c", formats, "-c", statement)
+
+    def caxton(self, *words):
+        return run(os.environ["TEST_BINARY"], *words, env=self.environment, folder=self.folder)
+
+    def ask(self, agent, *words):
+        return json.loads(self.caxton("message", "send", "--to", agent, "--content", " ".join(words), "--wait", "--quiet"))
+
+
+@pytest.fixture(scope="module")
+def site():
+    with tempfile.TemporaryDirectory() as folder, ExitStack() as stack:
+        if USER:
+            shutil.chown(folder, **USER)
+        yield Site(Path(folder), stack)
+
+
+@pytest.fixture(scope="module", params=["js", "python"])
+def agent(request, site):
+    name, source = f"values-{request.param}", {"js": "agent.js", "python": "app.py"}[request.param]
+    site.caxton("agent", "new", name, "--lang", request.param)
+    shutil.copy(HERE / "databases" / source, site.folder / name)
+    if request.param == "python":
+        (site.folder / name / ".venv").symlink_to(sys.prefix)
+    run("./build.sh", folder=site.folder / name)
+    site.caxton("agent", "deploy", name, "--no-build", "--right", "database *")
+    return name
+
+
+@pytest.mark.parametrize("database", ["direct", "pooled"])
+def test_value_is_stored_and_returned_unchanged(site, agent, database):
+    def trip(name, kind):
+        returned = site.ask(agent, database, name, COLUMNS[kind])
+        return name, kind, site.sql(f"DELETE FROM cells RETURNING {COLUMNS[kind]}::text"), returned
+
+    assert [trip(name, kind) for name, kind, *_ in ROWS] == ROWS
+    # Python has integers of any size.
+    number = 1234567890123456789 if agent == "values-python" else "1234567890123456789"
+    assert trip("json", "jsonb")[2:] == (DOCUMENT, {"id": number, "price": PRICE})
+
+
+@pytest.mark.parametrize("database", ["direct", "pooled"])
+def test_value_that_would_change_is_refused(site, agent, database):
+    answers = [site.ask(agent, database, name, COLUMNS[kind]) for name, kind, _ in REFUSED]
+    assert answers == [f"refused {code}" for *_, code in REFUSED]
+    assert site.sql("SELECT count(*) FROM cells") == "0"
+
+
+def test_word_of_redis_returns_unchanged(site, agent):
+    assert [(name, site.ask(agent, "cache", name, name)) for name, _ in WORDS] == WORDS
