@@ -27,6 +27,11 @@ impl<'a> Filter<'a> {
             at.ok_or_else(|| Error::invalid("`statusTimestampAfter` must be a time of RFC 3339"))
         });
         let state = text(params, "/status");
+        if !state.is_empty() && !state.starts_with("TASK_STATE_") {
+            return Err(Error::invalid(
+                "`status` must be a state of a task, such as TASK_STATE_WORKING",
+            ));
+        }
         Ok(Self {
             context: text(params, "/contextId"),
             state: if state == "TASK_STATE_UNSPECIFIED" {
