@@ -12,7 +12,7 @@ const RESTORE: &str = "caxton restore all.backup --passphrase-file passphrase";
 /// All that belongs to `acme`, without times.
 const ACME: &str =
     "set -e; caxton tenant show acme --jq '[.state, .quota, .roles, .teams, .classes]'
-    caxton operator show lead --jq '[.roles, .groups]'; caxton secret show acme/signing --jq .grants
+    caxton operator show lead --jq '[.roles, .groups]'; caxton secret show acme/signing --jq .agents
     for kind in agent secret model hook; do caxton $kind list --tenant acme -o name; done
     caxton agent kv list acme/tally -o name";
 
@@ -156,7 +156,7 @@ fn deleted_tenant_returns_in_steps_without_what_was_revoked_or_replaced() -> Res
         assert!(said.contains(name), "{name}: {said}");
     }
     let shown = "for kind in secret model hook; do caxton $kind list --tenant acme -o name; done
-        caxton secret show acme/signing --jq '.grants | length'; caxton tenant show acme --jq .quota.messages_per_s";
+        caxton secret show acme/signing --jq '.agents | length'; caxton tenant show acme --jq .quota.messages_per_s";
     assert_eq!(succeed(&home, shown)?, "acme/signing\nacme/orders\n0\n50");
     // The tenant's own limit is still its own.
     succeed(
@@ -184,6 +184,60 @@ fn deleted_tenant_returns_in_steps_without_what_was_revoked_or_replaced() -> Res
         said.contains("acme/gone was deleted since the backup, and returns"),
         "{said}"
     );
+    Ok(())
+}
+
+#[test]
+fn nothing_is_undone_when_a_name_is_deleted_several_times() -> Result<()> {
+    let (home, _node) = backed_up("caxton secret set acme/gone --file value")?;
+    let restore = |options: &str| {
+        succeed(
+            &home,
+            &format!("{RESTORE} --tenant acme {options} 2>&1 | tr -s ' \\n' ' '"),
+        )
+    };
+    let secrets = || succeed(&home, "caxton secret list --tenant acme -o name");
+    let grants = || {
+        succeed(
+            &home,
+            "caxton secret show acme/signing --jq '.agents | length'",
+        )
+    };
+    // The secrets go with the first deletion, and are missing at the second.
+    delete_tenant(&home, "acme")?;
+    restore("--only agents")?;
+    delete_tenant(&home, "acme")?;
+    succeed(&home, "caxton tenant create acme")?;
+    restore("")?;
+    assert_eq!([secrets()?, grants()?], ["acme/gone\nacme/signing", "1"]);
+
+    succeed(&home, "caxton secret delete acme/gone --yes")?;
+    assert!(restore("")?.contains("acme/gone (deleted"));
+    succeed(
+        &home,
+        "set -e; echo another-value-of-a-test >value
+        caxton secret revoke acme/signing --from tally; caxton secret rotate acme/signing --file value
+        caxton tenant quota acme --agents 3; caxton tenant block acme --yes",
+    )?;
+    delete_tenant(&home, "acme")?;
+    for _ in 0..2 {
+        assert!(restore("")?.contains("acme/signing (changed"));
+        assert_eq!(secrets()?, "");
+    }
+    let limits = "caxton tenant show acme --jq '[.state, .quota.agents] | join(\" \")'";
+    assert_eq!(succeed(&home, limits)?, "blocked 3");
+    assert!(restore("--only secrets")?.contains("grant of secret acme/signing to tally (revoked"));
+    assert_eq!(grants()?, "0");
+
+    // A new tenant's own backup is later than all that.
+    delete_tenant(&home, "acme")?;
+    succeed(
+        &home,
+        "caxton tenant create acme --agents 9; rm all.backup; caxton backup all.backup --passphrase-file passphrase",
+    )?;
+    delete_tenant(&home, "acme")?;
+    restore("")?;
+    assert_eq!(succeed(&home, limits)?, "active 9");
     Ok(())
 }
 

@@ -15,7 +15,7 @@ pub(crate) const DELETION_KEPT_MS: u64 = 100 * 86_400_000;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct DeletedTenant {
-    /// The epoch before its deletion. A row that was deleted by then did not go with the tenant.
+    /// The epoch before its deletion.
     pub(super) epoch: u64,
     pub(super) row: TenantRow,
     pub(super) classes: BTreeMap<Address, AgentClass>,
@@ -34,10 +34,8 @@ pub(super) struct DeletedTenant {
     pub(super) restored: BTreeSet<RestoreKind>,
 }
 
-/// The key of the record.
-pub(super) fn key_of(name: &TenantId, row: &TenantRow) -> String {
-    format!("{name} {}", row.made.at_ms)
-}
+/// The record of one deletion, with its key.
+pub(super) type Deletion<'a> = (&'a String, &'a DeletedTenant);
 
 fn changes<R>(
     kind: RestoreKind,
@@ -51,6 +49,11 @@ fn changes<R>(
 }
 
 impl DeletedTenant {
+    /// Whether this row went with the tenant.
+    pub(super) fn has_row(&self, row: &str) -> bool {
+        self.changed_ms.contains_key(row)
+    }
+
     /// Whether the tenant had this row in another state than that of `changed_ms`.
     pub(super) fn has_changed(&self, row: &str, changed_ms: u64) -> bool {
         self.changed_ms
@@ -111,7 +114,7 @@ impl Access {
         ];
         let secrets = of_tenant(&self.secrets, name)
             .map(|(name, row)| (name.clone(), (row.classification, row.agents.clone())));
-        let key = key_of(name, &row);
+        let key = format!("{name} {}", self.epoch);
         let deleted = DeletedTenant {
             epoch: self.epoch,
             changed_ms: changed_ms.into_iter().flatten().collect(),
@@ -127,13 +130,12 @@ impl Access {
         self.deleted_tenants.insert(key, deleted);
     }
 
-    /// The first deleted tenant of this name that was created at this time or later.
-    pub(super) fn deleted_tenant(&self, name: &TenantId, made_ms: u64) -> Option<&DeletedTenant> {
+    /// The deletions of tenants with this name, the earliest first.
+    pub(super) fn deletions_of(&self, name: &TenantId) -> Vec<Deletion<'_>> {
         let start = format!("{name} ");
         let rows = self.deleted_tenants.range(start.clone()..);
-        rows.take_while(|(key, _)| key.starts_with(&start))
-            .map(|(_, deleted)| deleted)
-            .filter(|deleted| deleted.row.made.at_ms >= made_ms)
-            .min_by_key(|deleted| deleted.row.made.at_ms)
+        let mut all = Vec::from_iter(rows.take_while(|(key, _)| key.starts_with(&start)));
+        all.sort_by_key(|(_, deleted)| deleted.epoch);
+        all
     }
 }

@@ -16,7 +16,7 @@ use caxton_capabilities::{Address, AgentClass, TenantId};
 use super::{Reach, RestoreKind, RestoreReport, Wanted};
 use crate::state::{
     Access, ChangeError, Table, Team, TenantRow,
-    deleted_tenants::{DeletedTenant, key_of},
+    deleted_tenants::{DeletedTenant, Deletion},
     deployment,
     mentions::Named,
     tenants::NODE,
@@ -31,10 +31,8 @@ struct Planner<'a> {
     deleted_at: &'a dyn Fn(&str) -> Option<u64>,
     /// The tenants that return whole.
     whole: BTreeSet<TenantId>,
-    /// What they had when this cluster deleted them.
-    deleted: BTreeMap<TenantId, &'a DeletedTenant>,
-    /// The same for tenants of which an earlier restore has returned a part.
-    resumed: BTreeMap<TenantId, &'a DeletedTenant>,
+    /// Each time that this cluster has deleted a tenant of a name since the backup, the earliest first.
+    deletions: BTreeMap<TenantId, Vec<Deletion<'a>>>,
     /// The names that are left out, by kind and reason.
     omitted: BTreeMap<(RestoreKind, &'static str), Vec<String>>,
     rows: Access,
@@ -56,8 +54,7 @@ impl Access {
             wanted,
             deleted_at,
             whole: BTreeSet::new(),
-            deleted: BTreeMap::new(),
-            resumed: BTreeMap::new(),
+            deletions: BTreeMap::new(),
             omitted: BTreeMap::new(),
             rows: Self::default(),
             report: RestoreReport {
@@ -142,6 +139,8 @@ impl Planner<'_> {
     ) -> bool {
         match self.record(kind, tenant) {
             Some(last) => was_gone(last),
+            // It has returned with an earlier restore.
+            None if self.records(tenant).next().is_some() => true,
             None => !self.whole.contains(tenant) && (self.report.is_own || is_recorded),
         }
     }
@@ -184,14 +183,8 @@ impl Planner<'_> {
                 && (saved.is_some() || (self.deleted_at)(&format!("tenants/{name}")).is_some());
             if is_gone || is_later {
                 self.whole.insert(name.clone());
-                let made_ms = saved.map_or(0, |row| row.made.at_ms);
-                let last = own.deleted_tenant(name, made_ms);
-                let last = last.filter(|last| self.report.is_own || last.row.made.at_ms == made_ms);
-                self.deleted.extend(last.map(|last| (name.clone(), last)));
-            } else if let Some(saved) = saved.filter(|_| !is_other) {
-                let last = own.deleted_tenants.get(&key_of(name, saved));
-                self.resumed.extend(last.map(|last| (name.clone(), last)));
             }
+            self.find_deletions(name);
             if let Some(saved) = saved {
                 self.tenant(
                     name,
@@ -284,11 +277,13 @@ impl Planner<'_> {
             return Ok(());
         };
         own.refuse_reserved_agent(copy)?;
-        let last = self.deleted.get(&source.tenant);
+        let deleted = self
+            .records(&source.tenant)
+            .filter(|_| self.whole.contains(&source.tenant));
         let classes = [own, backup]
             .into_iter()
             .filter_map(|state| state.classes.get(source))
-            .chain(last.and_then(|last| last.classes.get(source)));
+            .chain(deleted.filter_map(|last| last.classes.get(source)));
         if let Some(holds) = classes.map(|class| class.holds).max() {
             (self.rows.classes).insert(
                 copy.clone(),

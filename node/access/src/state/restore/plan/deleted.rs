@@ -5,10 +5,7 @@ use std::collections::BTreeSet;
 use caxton_capabilities::TenantId;
 
 use super::{Planner, RestoreKind};
-use crate::state::{
-    Access, Table, TenantRow,
-    deleted_tenants::{DeletedTenant, key_of},
-};
+use crate::state::{Access, Table, TenantRow, deleted_tenants::DeletedTenant};
 
 /// The kinds that a tenant can return without.
 const OPTIONAL: [RestoreKind; 6] = [
@@ -21,10 +18,32 @@ const OPTIONAL: [RestoreKind; 6] = [
 ];
 
 impl<'a> Planner<'a> {
-    /// What a tenant had at its deletion, if its things of this kind have not returned since.
+    /// Finds the deletions of a tenant that the backup does not know. A backup of another cluster has only those of its very tenant.
+    pub(super) fn find_deletions(&mut self, name: &TenantId) {
+        let saved = self.backup.tenants.get(name);
+        let mut all = self.own.deletions_of(name);
+        all.retain(|(key, last)| {
+            let is_same = saved.is_some_and(|row| row.made.at_ms == last.row.made.at_ms);
+            let is_running = is_same && saved.is_some_and(|row| row.deleting.is_some());
+            (is_same || self.report.is_own)
+                && (is_running || !self.backup.deleted_tenants.contains_key(*key))
+        });
+        self.deletions.insert(name.clone(), all);
+    }
+
+    /// What a tenant had at each of its deletions since the backup.
+    pub(super) fn records(
+        &self,
+        tenant: &TenantId,
+    ) -> impl Iterator<Item = &'a DeletedTenant> + use<'a> {
+        let all = self.deletions.get(tenant).cloned().unwrap_or_default();
+        all.into_iter().map(|(_, last)| last)
+    }
+
+    /// What it had at the deletion that its things of this kind went with, if they have not returned since.
     pub(super) fn record(&self, kind: RestoreKind, tenant: &TenantId) -> Option<&'a DeletedTenant> {
-        let resumed = (self.resumed.get(tenant)).filter(|last| !last.restored.contains(&kind));
-        self.deleted.get(tenant).or(resumed).copied()
+        self.records(tenant)
+            .find(|last| !last.restored.contains(&kind))
     }
 
     /// Adds the quotas, blocks and classes that deleted tenants were given after the backup.
@@ -32,18 +51,20 @@ impl<'a> Planner<'a> {
         if self.is_only_of_cluster() {
             return;
         }
-        let mut later = Access::default();
-        for (name, last) in &self.deleted {
-            let row = TenantRow {
-                group_roles: BTreeSet::new(),
-                ..last.row.clone()
-            };
-            later.tenants.insert(name.clone(), row);
-            for (agent, class) in last.classes.iter().filter(|_| self.wanted.copy.is_none()) {
-                later.classes.insert(agent.clone(), *class);
+        for name in &self.whole {
+            for last in self.records(name) {
+                let mut later = Access::default();
+                let row = TenantRow {
+                    group_roles: BTreeSet::new(),
+                    ..last.row.clone()
+                };
+                later.tenants.insert(name.clone(), row);
+                for (agent, class) in last.classes.iter().filter(|_| self.wanted.copy.is_none()) {
+                    later.classes.insert(agent.clone(), *class);
+                }
+                self.rows.adopt(&later);
             }
         }
-        self.rows.adopt(&later);
         for (name, row) in Table::clone(&self.rows.tenants).iter() {
             let present = self.own.tenants.get(name);
             if present.is_none() {
@@ -57,7 +78,9 @@ impl<'a> Planner<'a> {
         let levels = self.backup.levels_of(name);
         let levels = levels.map(|(key, limits)| (key.clone(), limits.clone()));
         let saved = (self.backup.tenants.get(name)).map(|row| (row, levels.collect()));
-        let last = (self.deleted.get(name)).map(|last| (&last.row, last.levels.clone()));
+        let last = self
+            .records(name)
+            .map(|last| (&last.row, last.levels.clone()));
         (self.rows).merge_levels(name, &Vec::from_iter(saved.into_iter().chain(last)));
     }
 
@@ -83,11 +106,11 @@ impl<'a> Planner<'a> {
     /// Records which kinds return now. What is missing of those later was deleted on its own.
     pub(super) fn note_restored_kinds(&mut self) {
         let asked = BTreeSet::from_iter(OPTIONAL.into_iter().filter(|kind| self.is_asked(*kind)));
-        for (name, last) in self.deleted.iter().chain(&self.resumed) {
+        for &(key, last) in self.deletions.values().flatten() {
             if !asked.is_subset(&last.restored) {
                 let mut record = DeletedTenant::clone(last);
                 record.restored.extend(&asked);
-                (self.rows.deleted_tenants).insert(key_of(name, &last.row), record);
+                (self.rows.deleted_tenants).insert(key.clone(), record);
             }
         }
     }

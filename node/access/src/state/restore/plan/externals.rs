@@ -11,9 +11,15 @@ impl Planner<'_> {
         let secrets = self.select(Secrets, |all| &all.secrets, |row| row.set.at_ms);
         for (name, row) in secrets.iter() {
             let mut row = row.clone();
-            if let Some(last) = self.record(Secrets, &name.tenant) {
+            let granted = row.agents.clone();
+            for last in self.records(&name.tenant) {
                 last.restrict_secret(name, &mut row);
             }
+            self.report
+                .left_out
+                .extend(granted.difference(&row.agents).map(|agent| {
+                    format!("the grant of secret {name} to {agent} (revoked since the backup)")
+                }));
             self.rows.secrets.insert(name.clone(), row);
         }
         self.rows.models = self.select(Models, |all| &all.models, |row| row.changed.at_ms);
@@ -45,20 +51,21 @@ impl Planner<'_> {
             }
             let key = format!("{kind}/{name}");
             let deleted_at = (self.deleted_at)(&key);
-            let was_gone = |last: &DeletedTenant| deleted_at.is_some_and(|at| at <= last.epoch);
+            let is_recorded = deleted_at.is_some();
+            let was_gone =
+                |last: &DeletedTenant| (is_recorded || self.report.is_own) && !last.has_row(&key);
             // SECURITY: a value may have been replaced because it had leaked, and a model changed to lower its budget.
             let is_outdated = |last: &DeletedTenant| last.has_changed(&key, changed_ms(row));
-            let why_not = if self.has_deleted((kind, &name.tenant), deleted_at.is_some(), was_gone)
-            {
-                Some("deleted since the backup")
+            let why_not = if self.records(&name.tenant).any(is_outdated) {
+                Some("changed since the backup")
             } else {
-                (self.record(kind, &name.tenant).is_some_and(is_outdated))
-                    .then_some("changed since the backup")
+                (self.has_deleted((kind, &name.tenant), is_recorded, was_gone))
+                    .then_some("deleted since the backup")
             };
             if self.takes_unless(kind, why_not, name) {
                 rows.insert(name.clone(), row.clone());
                 let note = why_not.map(|why| {
-                    format!("{noun} {name} was {why}, and returns because `--only` names its kind")
+                    format!("{noun} {name} was {why}, and returns as the backup has it, because `--only` names its kind")
                 });
                 self.report.notes.extend(note);
             }
