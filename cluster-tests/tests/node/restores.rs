@@ -189,7 +189,9 @@ fn deleted_tenant_returns_in_steps_without_what_was_revoked_or_replaced() -> Res
 
 #[test]
 fn nothing_is_undone_when_a_name_is_deleted_several_times() -> Result<()> {
-    let (home, _node) = backed_up("caxton secret set acme/gone --file value")?;
+    let (home, _node) = backed_up(
+        "caxton secret set acme/gone --file value; caxton secret grant acme/gone --to tally",
+    )?;
     let restore = |options: &str| {
         succeed(
             &home,
@@ -226,8 +228,15 @@ fn nothing_is_undone_when_a_name_is_deleted_several_times() -> Result<()> {
     }
     let limits = "caxton tenant show acme --jq '[.state, .quota.agents] | join(\" \")'";
     assert_eq!(succeed(&home, limits)?, "blocked 3");
-    assert!(restore("--only secrets")?.contains("grant of secret acme/signing to tally (revoked"));
+    assert!(restore("--only secrets")?.contains("grant of secret acme/signing to tally ("));
     assert_eq!(grants()?, "0");
+    assert_eq!(
+        succeed(
+            &home,
+            "caxton secret show acme/gone --jq '.agents | length'"
+        )?,
+        "0"
+    );
 
     // A new tenant's own backup is later than all that.
     delete_tenant(&home, "acme")?;

@@ -15,17 +15,32 @@ impl Planner<'_> {
             for last in self.records(&name.tenant) {
                 last.restrict_secret(name, &mut row);
             }
-            self.report
-                .left_out
-                .extend(granted.difference(&row.agents).map(|agent| {
-                    format!("the grant of secret {name} to {agent} (revoked since the backup)")
-                }));
+            let why = if self.was_deleted_alone(Secrets, name) {
+                // SECURITY: nothing records which of its grants were revoked before that.
+                row.agents.clear();
+                "the secret was deleted; grant it again"
+            } else {
+                "revoked since the backup"
+            };
+            let dropped = granted.difference(&row.agents);
+            (self.report.left_out).extend(
+                dropped.map(|agent| format!("the grant of secret {name} to {agent} ({why})")),
+            );
             self.rows.secrets.insert(name.clone(), row);
         }
         self.rows.models = self.select(Models, |all| &all.models, |row| row.changed.at_ms);
         self.rows.tools = self.select(Tools, |all| &all.tools, |row| row.changed.at_ms);
         self.rows.databases = self.select(Databases, |all| &all.databases, |row| row.changed.at_ms);
         self.rows.hooks = self.select(Hooks, |all| &all.hooks, |row| row.changed.at_ms);
+    }
+
+    /// Whether a missing row was deleted on its own, and not with its tenant.
+    fn was_deleted_alone(&self, kind: RestoreKind, name: &Address) -> bool {
+        let key = format!("{kind}/{name}");
+        let is_recorded = (self.deleted_at)(&key).is_some();
+        self.has_deleted((kind, &name.tenant), is_recorded, |last| {
+            (is_recorded || self.report.is_own) && !last.has_row(&key)
+        })
     }
 
     fn select<R: Clone + PartialEq>(
@@ -50,22 +65,18 @@ impl Planner<'_> {
                 continue;
             }
             let key = format!("{kind}/{name}");
-            let deleted_at = (self.deleted_at)(&key);
-            let is_recorded = deleted_at.is_some();
-            let was_gone =
-                |last: &DeletedTenant| (is_recorded || self.report.is_own) && !last.has_row(&key);
             // SECURITY: a value may have been replaced because it had leaked, and a model changed to lower its budget.
             let is_outdated = |last: &DeletedTenant| last.has_changed(&key, changed_ms(row));
             let why_not = if self.records(&name.tenant).any(is_outdated) {
                 Some("changed since the backup")
             } else {
-                (self.has_deleted((kind, &name.tenant), is_recorded, was_gone))
+                self.was_deleted_alone(kind, name)
                     .then_some("deleted since the backup")
             };
             if self.takes_unless(kind, why_not, name) {
                 rows.insert(name.clone(), row.clone());
                 let note = why_not.map(|why| {
-                    format!("{noun} {name} was {why}, and returns as the backup has it, because `--only` names its kind")
+                    format!("{noun} {name} was {why}, and returns because `--only` names its kind")
                 });
                 self.report.notes.extend(note);
             }
