@@ -8,7 +8,7 @@ use std::{
     fs::{self, File},
     io::{self, Write as _},
     os::unix::process::parent_id,
-    path::PathBuf,
+    path::{Path, PathBuf},
     thread,
 };
 
@@ -90,7 +90,12 @@ fn list_path() -> PathBuf {
         .split_whitespace();
     let name = format!("skipped-{parent}-{}", fields.nth(19).unwrap_or_default());
     let program = env::current_exe().expect("a test program has a path");
-    program.with_file_name(name)
+    // All test programs share it, and each is in debug/build/PACKAGE/HASH/out.
+    program
+        .ancestors()
+        .nth(5)
+        .unwrap_or(Path::new("."))
+        .join(name)
 }
 
 #[cfg(test)]
@@ -107,7 +112,7 @@ mod tests {
     const IS_CHILD: &str = "CAXTON_TEST_CHILD";
 
     /// Removes the list of this run, and returns it ordered by need.
-    fn take_summary(path: &std::path::Path) -> String {
+    fn take_summary(path: &Path) -> String {
         let list = fs::read_to_string(path).unwrap_or_default();
         let _absent = fs::remove_file(path);
         let mut tests_of: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();

@@ -267,12 +267,9 @@ fn a_stopped_daemon_is_reported() {
 #[test]
 fn the_example_finds_the_socket_and_replies() {
     let (asking, mut serving) = (Device::start(), Device::start());
-    // `cargo test` builds the examples beside the folder of the tests.
-    let example = env::current_exe()
-        .unwrap()
-        .parent()
-        .unwrap()
-        .with_file_name("examples/echo");
+    // `cargo test` builds this test as debug/build/PACKAGE/HASH/out/NAME.
+    let test = env::current_exe().unwrap();
+    let example = test.ancestors().nth(5).unwrap().join("examples/echo");
     let mut command = Command::new(example);
     let example = command
         .env_clear()
