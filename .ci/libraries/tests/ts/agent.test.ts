@@ -3,7 +3,7 @@ import { test } from 'node:test';
 
 import { Node, message } from 'caxton/fake';
 
-import handle from './agent.js';
+import handle from './agent.ts';
 
 test('client of OpenAI reaches the fake node', async () => {
   const node = new Node();
