@@ -119,4 +119,22 @@ impl<'a> Json<'a> {
     pub(crate) fn source(self) -> &'a str {
         self.0
     }
+
+    /// Whether it is complete, and has no comma or colon outside its strings, arrays and objects.
+    pub(crate) fn is_one_value(self) -> bool {
+        !self.0.is_empty() && value_len(self.0) == Some(self.0.len())
+    }
+
+    /// [`Self::string`], but `None` for a string with half a surrogate pair.
+    pub(crate) fn exact_string(self) -> Option<String> {
+        let decoded = self.string()?;
+        let replacements = |text: &str| text.matches(char::REPLACEMENT_CHARACTER).count();
+        if replacements(&decoded) == 0 {
+            return Some(decoded);
+        }
+        // Without escaped backslashes, each backslash starts an escape.
+        let source = self.0.replace(r"\\", "").to_ascii_lowercase();
+        let written = replacements(&source) + source.matches(r"\ufffd").count();
+        (replacements(&decoded) == written).then_some(decoded)
+    }
 }

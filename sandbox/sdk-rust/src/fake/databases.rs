@@ -7,7 +7,7 @@ use crate::{CallError, Tool, ToolResult};
 fn result_value(result: QueryResult) -> Value {
     Value::object(&[
         ("rows", Value::array(result.rows)),
-        ("count", Value(result.count.to_string())),
+        ("count", Value::from_json(&result.count.to_string())),
     ])
 }
 
@@ -105,7 +105,7 @@ impl Node {
                     ("isError", is_error.into()),
                     ("structuredContent", content),
                 ];
-                Ok(ToolResult::from(Value::object(&members).0))
+                Ok(ToolResult::from(Value::object(&members).json().to_owned()))
             },
         );
     }
