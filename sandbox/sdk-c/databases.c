@@ -1,6 +1,9 @@
 // The functions of external.h for databases, which the node serves as tools.
 #include "json.h"
 
+// RFC 4648, section 4.
+static const char base64_digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+
 // A text in the memory of the reaction, which doubles when it is full.
 typedef struct {
   char *text;
@@ -45,13 +48,60 @@ static void append_strings(buffer_t *buffer, const char *const *texts, size_t le
   append_text(buffer, "]");
 }
 
-static const char *text_at(const char *value) {
-  if (!value || starts_with(value, "null")) return NULL;
-  size_t len = (size_t)(value_end(value) - value);
-  if (*value != '"') return copy_of(value, len);
-  char *text = caxton_alloc(len + 1);
-  write_string(text, value + 1);
-  return text;
+static void append_binary(buffer_t *buffer, const uint8_t *bytes, size_t len) {
+  append_text(buffer, "{\"base64\":\"");
+  for (size_t at = 0; at < len; at += 3) {
+    uint32_t bits = 0;
+    for (size_t byte = at; byte < at + 3; byte++) bits = bits << 8 | (byte < len ? bytes[byte] : 0);
+    for (size_t digit = 0; digit < 4; digit++)
+      append(buffer, at + digit > len ? "=" : &base64_digits[bits >> (18 - 6 * digit) & 63], 1);
+  }
+  append_text(buffer, "\"}");
+}
+
+// A value that was read. A zero byte follows its bytes, which are NULL for null.
+typedef struct {
+  const char *bytes;
+  size_t len;
+  bool is_lossy; // As a text it would change: it has a zero byte or half a surrogate pair, or is not UTF-8.
+} value_t;
+
+static value_t value_at(const char *json) {
+  if (!json || starts_with(json, "null")) return (value_t){0};
+  size_t len = (size_t)(value_end(json) - json);
+  if (*json != '"') return (value_t){copy_of(json, len), len, false};
+  char *text = caxton_alloc(len + 1), *end = text;
+  bool is_lossy = false;
+  for (const char *at = json + 1; *at && *at != '"';) {
+    if (*at != '\\' || !at[1]) {
+      *end++ = *at++;
+      continue;
+    }
+    bool is_zero = starts_with(at, "\\u0000"), is_surrogate = starts_with(at, "\\ud") || starts_with(at, "\\uD");
+    uint32_t character = read_escape(&at);
+    is_lossy |= is_zero || (is_surrogate && character == REPLACEMENT);
+    end = write_utf8(end, is_zero ? 0 : character);
+  }
+  return (value_t){text, (size_t)(end - text), is_lossy};
+}
+
+static const char *text_at(const char *json) { return value_at(json).bytes; }
+
+// `value_at` for a reply of Redis, in which an object is always `{"base64": …}`.
+static value_t reply_at(const char *json) {
+  const char *digits = text_at(member(json, "\"base64\""));
+  if (!digits) return value_at(json);
+  uint8_t *bytes = caxton_alloc(strlen(digits) + 1);
+  size_t len = 0;
+  uint32_t bits = 0, bits_len = 0;
+  for (const char *found; *digits && (found = strchr(base64_digits, *digits)); digits++) {
+    bits = bits << 6 | (uint32_t)(found - base64_digits);
+    bits_len += 6;
+    if (bits_len < 8) continue;
+    bits_len -= 8;
+    bytes[len++] = (uint8_t)(bits >> bits_len);
+  }
+  return (value_t){(const char *)bytes, len, true};
 }
 
 // The structured content of the result; NULL after an error.
@@ -114,7 +164,11 @@ const caxton_rows_t *caxton_call_statement(const char *name, const char *argumen
 const char *caxton_column(const char *row, const char *name) {
   buffer_t key = {0};
   append_string(&key, name);
-  return text_at(member(row, key.text));
+  value_t value = value_at(member(row, key.text));
+  if (!value.is_lossy) return value.bytes;
+  caxton_fail(CAXTON_INVALID,
+              caxton_format("column `%s` has a zero character or half a surrogate pair: cast it to `text`", name));
+  return NULL;
 }
 
 const char *caxton_command(const char *database, const char *const *words) {
@@ -124,5 +178,25 @@ const char *caxton_command(const char *database, const char *const *words) {
   append_text(&json, "{\"commands\":[");
   append_strings(&json, words, len);
   append_text(&json, "]}");
-  return text_at(perform_all(database, "redis", json.text));
+  value_t reply = reply_at(perform_all(database, "redis", json.text));
+  if (!reply.is_lossy) return reply.bytes;
+  caxton_fail(CAXTON_FAILED, "BINARY: the reply has a zero byte or is not UTF-8: use `caxton_command_bytes`");
+  return caxton_internal_name_error();
+}
+
+const void *caxton_command_bytes(const char *database, const caxton_word_t *words, size_t words_len,
+                                 size_t *reply_len) {
+  buffer_t json = {0};
+  append_text(&json, "{\"commands\":[[");
+  for (size_t at = 0; at < words_len; at++) {
+    if (at > 0) append_text(&json, ",");
+    if (words[at].bytes)
+      append_binary(&json, words[at].bytes, words[at].bytes_len);
+    else
+      append_string(&json, words[at].text);
+  }
+  append_text(&json, "]]}");
+  value_t reply = reply_at(perform_all(database, "redis", json.text));
+  if (reply_len) *reply_len = reply.len;
+  return reply.bytes;
 }

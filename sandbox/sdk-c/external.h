@@ -95,11 +95,22 @@ const caxton_rows_t *caxton_query(const char *database, caxton_statement_t state
 const caxton_rows_t *caxton_transaction(const char *database, const caxton_statement_t *statements, size_t len);
 // Runs the named statement `DATABASE/STATEMENT` with a JSON object.
 const caxton_rows_t *caxton_call_statement(const char *name, const char *arguments);
-// A text as it is, and any other value as JSON. NULL if the value is null, or the row has no such column.
+// A text as it is, and any other value as JSON. NULL if the value is null, or the row has no such column. A string
+// with a zero character or half a surrogate pair, which a column of the type `json` can have, is CAXTON_INVALID.
 const char *caxton_column(const char *row, const char *name);
 // Sends a command to Redis: its words, and then NULL. Returns the reply in the form of `caxton_column`, so it is also
-// NULL for a missing value.
+// NULL for a missing value. If the reply has a zero byte or is not UTF-8, the command stands, but the error is `failed`
+// with the code `BINARY`. In the JSON of a list, bytes that are not UTF-8 are `{"base64": …}`.
 const char *caxton_command(const char *database, const char *const *words);
+
+typedef struct {
+  const char *text;
+  const void *bytes; // A binary word, in place of `text`.
+  size_t bytes_len;
+} caxton_word_t;
+
+// The same for binary words and replies; `reply_len` receives the length.
+const void *caxton_command_bytes(const char *database, const caxton_word_t *words, size_t words_len, size_t *reply_len);
 
 // In the order of the contract.
 typedef enum { CAXTON_SYSTEM, CAXTON_USER, CAXTON_ASSISTANT, CAXTON_TOOL } caxton_role_t;

@@ -148,6 +148,45 @@ static void statements_have_rows_and_a_refusal_has_its_code(void) {
   assert(!strcmp(caxton_take_call_error()->reason, "WRONGTYPE: not a number"));
 }
 
+// Replies with the only word of the command.
+static const char *only_word(const char *arguments) {
+  const char *word = arguments + strlen("{\"commands\":[[");
+  return caxton_format("{\"results\":[%.*s]}", (int)(strlen(word) - strlen("]]}")), word);
+}
+
+static const char *binary_replies(const char *arguments) {
+  return strstr(arguments, "zero") ? "{\"results\":[\"a\\u0000b\"]}" : "{\"results\":[{\"base64\":\"AP9B+w==\"}]}";
+}
+
+static void binary_words_and_replies_are_unchanged(void) {
+  uint8_t all[256];
+  size_t len;
+  for (size_t at = 0; at < sizeof all; at++) all[at] = (uint8_t)at;
+  fake_on_database("cache/redis", only_word);
+  for (size_t left = 0; left <= sizeof all; left += left < 4 ? 1 : 12) {
+    caxton_word_t word = {.bytes = all + sizeof all - left, .bytes_len = left};
+    const void *reply = caxton_command_bytes("cache", &word, 1, &len);
+    assert(len == left && memcmp(reply, word.bytes, len) == 0);
+  }
+  fake_on_database("cache/redis", binary_replies);
+  caxton_word_t words[] = {{.text = "zero"}, {.bytes = "\0\377A\373", .bytes_len = 4}};
+  assert(memcmp(caxton_command_bytes("cache", words, 2, &len), "a\0b", 4) == 0 && len == 3);
+  assert(is(fake_called_tool(fake_called_tools_len() - 1)->arguments,
+            "{\"commands\":[[\"zero\",{\"base64\":\"AP9B+w==\"}]]}"));
+}
+
+static void value_that_would_change_as_a_text_is_refused(void) {
+  fake_on_database("cache/redis", binary_replies);
+  for (const char **key = (const char *[]){"zero", "other", NULL}; *key; key++) {
+    assert(!caxton_command("cache", (const char *[]){"GET", *key, NULL}));
+    assert(strstr(caxton_take_call_error()->reason, "BINARY: "));
+  }
+  const char *row = "{\"zero\":\"a\\u0000\",\"half\":\"\\uD83D\",\"whole\":\"\\ud83d\\ude00\\ufffd\\\\u0000\"}";
+  assert(!caxton_column(row, "zero") && strstr(caxton_take_error(), "`zero`"));
+  assert(!caxton_column(row, "half") && strstr(caxton_take_error(), "`half`"));
+  assert(is(caxton_column(row, "whole"), "😀\ufffd\\u0000"));
+}
+
 static void registered_tools_are_listed_and_called_and_others_are_denied(void) {
   assert(!caxton_tools()[0].name && fails(caxton_call_tool("a/x", "{}"), "denied"));
   fake_on_tool((caxton_tool_t){.name = "b/y"}, complains);
@@ -279,6 +318,8 @@ int main(void) {
       placeholder_survives_a_rotation_and_the_raw_value_needs_a_right,
       registered_tools_are_listed_and_called_and_others_are_denied,
       statements_have_rows_and_a_refusal_has_its_code,
+      binary_words_and_replies_are_unchanged,
+      value_that_would_change_as_a_text_is_refused,
       only_text_blocks_are_joined_and_escapes_are_decoded,
       completions_follow_their_script_and_prompts_are_recorded,
       options_apply_to_one_prompt_and_a_text_has_a_vector,
