@@ -33,17 +33,8 @@ prepare() {
             (cd "$root/sandbox/sdk-rust" \
                 && CARGO_TARGET_DIR="$cache/target-native" cargo test --quiet --locked --features authority,calls,databases,tasks,wasi)
             cp "$root/rust-toolchain.toml" "$project/"
-            # With the settings of sandbox/demos/build.sh, which has compiled the standard library and the SDK's libraries.
             mkdir "$project/.cargo"
-            cat >"$project/.cargo/config.toml" <<END
-[target.wasm32-unknown-unknown]
-rustflags = ["--remap-path-prefix=${CARGO_HOME:-$HOME/.cargo}=/cargo"]
-[unstable]
-build-std-features = ["optimize_for_size"]
-[profile.release.package."*"]
-strip = true
-END
-            ;;
+            "$root/sandbox/demos/build.sh" --cargo-config >"$project/.cargo/config.toml" ;;
         c) "$root/sandbox/sdk-c/build.sh" test ;;
         js)
             (cd "$root/sandbox/sdk-js" && node --test)

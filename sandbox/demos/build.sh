@@ -8,6 +8,7 @@
 #   build.sh --smoke       build, then run each agent in Node.js against a stand-in for the node
 #   build.sh --only NAME   with any of the above: only this agent; repeatable
 #   build.sh --regenerate  make the C bindings from ../wit with wit-bindgen, and the tables of letters
+#   build.sh --cargo-config  print the settings with which another project reuses the libraries in the cache
 #
 # Needs: rustc-web rust-web-src cargo-web lld-19 clang-19 wasi-libc libclang-rt-19-dev-wasm32 zstd (Debian
 # packages), Node.js 26 with npm, Python 3.11 with venv. What it fetches goes to CAXTON_GUEST_CACHE (default
@@ -80,6 +81,19 @@ build_rust() {
   for agent in "${agents[@]}"; do
     cp "$CACHE/target/wasm32-unknown-unknown/release/${agent//-/_}.wasm" "$OUT/$agent.wasm"
   done
+}
+
+# The settings of `build_rust` and Cargo.toml that a project of `caxton agent new` lacks. With them and
+# CARGO_TARGET_DIR="$CACHE/target", it compiles neither the standard library nor the SDK's libraries again.
+cargo_config() {
+  cat <<END
+[target.wasm32-unknown-unknown]
+rustflags = ["--remap-path-prefix=${CARGO_HOME:-$HOME/.cargo}=/cargo"]
+[unstable]
+build-std-features = ["optimize_for_size"]
+[profile.release.package."*"]
+strip = true
+END
 }
 
 build_c() {
@@ -268,8 +282,9 @@ while (($#)); do
     --smoke) MODE=smoke ;;
     --fetch) fetch; exit ;;
     --regenerate) regenerate; exit ;;
+    --cargo-config) cargo_config; exit ;;
     --only) only+=("${2:?--only needs the name of an agent}"); shift ;;
-    *) sed -n '2,15s/^# \{0,1\}//p' "${BASH_SOURCE[0]}"; exit 2 ;;
+    *) sed -n '2,16s/^# \{0,1\}//p' "${BASH_SOURCE[0]}"; exit 2 ;;
   esac
   shift
 done
