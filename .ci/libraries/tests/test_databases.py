@@ -1,4 +1,4 @@
-"""One table of values, from programs in JavaScript and Python to real servers and back.
+"""One table of values, from a program for each SDK to real servers and back.
 
 PostgreSQL has another time zone, date style and encoding than the node, and is also reached through PgBouncer.
 """
@@ -18,6 +18,11 @@ from pathlib import Path
 import pytest
 from test_libraries import HERE, run
 
+ROOT = HERE.parents[2]
+# The program of each language in `databases`, and its folder in a project.
+SOURCES = {"js": ("agent.js", "."), "python": ("app.py", "."), "rust": ("lib.rs", "src"), "c": ("handler.c", ".")}
+# Their SDKs return a text as it is, and any other value as JSON.
+READS_TEXTS = ["values-rust", "values-c"]
 TEXT = "Zoë '\";\\"
 DOCUMENT = '{"id": 1234567890123456789, "price": 0.12345678901234567890123}'
 PRICE = "0.12345678901234567890123"
@@ -29,7 +34,10 @@ ROWS = [
     ("false", "boolean", "false", False),
     ("integer", "integer", "-7", -7),
     ("large", "bigint", "9223372036854775807", "9223372036854775807"),
+    ("least", "bigint", "-9223372036854775808", "-9223372036854775808"),
     ("float", "float8", "0.30000000000000004", 0.1 + 0.2),
+    ("tiny", "float8", "5e-324", 5e-324),
+    ("huge", "float8", "1.7976931348623157e+308", sys.float_info.max),
     ("infinite", "float8", "-Infinity", "-Infinity"),
     ("nan", "float8", "NaN", "NaN"),
     ("decimal", "numeric", "0.100000000000000000001", "0.100000000000000000001"),
@@ -47,12 +55,22 @@ REFUSED = [
     ("list", "text", "42804"),
     ("float", "integer", "22P02"),
     ("large", "integer", "22003"),
-    *((name, "jsonb", "TypeError") for name in ["set", "set-inside", "foreign", "invalid"]),
+    ("zero", "text", "22021"),
+    ("euro", "text", "22P05"),
 ]
+NOT_JSON = [(name, "jsonb", "TypeError") for name in ["set", "set-inside", "foreign", "invalid"]]
+REFUSED_BY_SDK = {
+    "values-js": NOT_JSON,
+    "values-python": NOT_JSON,
+    "values-rust": [("two-values", "jsonb", "invalid")],
+    "values-c": [("not-utf8", "text", "invalid")],
+}
 COLUMNS = {kind: f"c{at}" for at, kind in enumerate(dict.fromkeys(row[1] for row in ROWS))}
 WORDS = [
     ("text", TEXT),
     ("empty", ""),
+    ("zero", "a\0b"),
+    ("euro", "€"),
     ("integer", "-7"),
     ("large", "9223372036854775807"),
     ("float", "0.30000000000000004"),
@@ -106,8 +124,11 @@ class Site:
         start = [os.environ["TEST_BINARY"], "node", "start", "--listen", "127.0.0.1:0", "--output", "ndjson"]
         node = process(*start, env=self.environment | settings, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
         assert stack.enter_context(node).stdout.readline()
+        # In C only a named statement takes a list.
+        statement = "-- name: insert-{0}(value)\nINSERT INTO cells ({0}) VALUES ($1) RETURNING {0};\n"
+        (folder / "shop.sql").write_text("".join(map(statement.format, COLUMNS.values())))
         for name in ["direct", "pooled"]:
-            self.caxton("database", "add", name, "--url", self.url(name))
+            self.caxton("database", "add", name, "--url", self.url(name), "--statements", "shop.sql")
         self.caxton("database", "add", "cache", "--url", f"redis://127.0.0.1:{self.ports['cache']}")
 
     def start_servers(self, stack):
@@ -149,34 +170,43 @@ def site():
         yield Site(Path(folder), stack)
 
 
-@pytest.fixture(scope="module", params=["js", "python"])
+@pytest.fixture(scope="module", params=SOURCES)
 def agent(request, site):
-    name, source = f"values-{request.param}", {"js": "agent.js", "python": "app.py"}[request.param]
+    name, (source, folder) = f"values-{request.param}", SOURCES[request.param]
+    project = site.folder / name
     site.caxton("agent", "new", name, "--lang", request.param)
-    shutil.copy(HERE / "databases" / source, site.folder / name)
+    shutil.copy(HERE / "databases" / source, project / folder)
     if request.param == "python":
-        (site.folder / name / ".venv").symlink_to(sys.prefix)
-    run("./build.sh", folder=site.folder / name)
+        (project / ".venv").symlink_to(sys.prefix)
+    if request.param == "rust":
+        shutil.copy(ROOT / "rust-toolchain.toml", project)
+        (project / ".cargo").mkdir()
+        (project / ".cargo/config.toml").write_text(run(ROOT / "sandbox/demos/build.sh", "--cargo-config"))
+    run("./build.sh", folder=project, env=os.environ | {"CARGO_TARGET_DIR": f"{os.environ['CAXTON_GUEST_CACHE']}/target"})
     site.caxton("agent", "deploy", name, "--no-build", "--right", "database *")
     return name
 
 
 @pytest.mark.parametrize("database", ["direct", "pooled"])
 def test_value_is_stored_and_returned_unchanged(site, agent, database):
-    def trip(name, kind):
+    def trip(name, kind, expected=None):
         returned = site.ask(agent, database, name, COLUMNS[kind])
+        if agent in READS_TEXTS and not isinstance(expected, str | None):
+            returned = json.loads(returned)
         return name, kind, site.sql(f"DELETE FROM cells RETURNING {COLUMNS[kind]}::text"), returned
 
-    assert [trip(name, kind) for name, kind, *_ in ROWS] == ROWS
+    assert [trip(name, kind, expected) for name, kind, _, expected in ROWS] == ROWS
     # Python has integers of any size.
     number = 1234567890123456789 if agent == "values-python" else "1234567890123456789"
-    assert trip("json", "jsonb")[2:] == (DOCUMENT, {"id": number, "price": PRICE})
+    document = DOCUMENT if agent in READS_TEXTS else {"id": number, "price": PRICE}
+    assert trip("json", "jsonb")[2:] == (DOCUMENT, document)
 
 
 @pytest.mark.parametrize("database", ["direct", "pooled"])
 def test_value_that_would_change_is_refused(site, agent, database):
-    answers = [site.ask(agent, database, name, COLUMNS[kind]) for name, kind, _ in REFUSED]
-    assert answers == [f"refused {code}" for *_, code in REFUSED]
+    refused = REFUSED + REFUSED_BY_SDK[agent]
+    answers = [site.ask(agent, database, name, COLUMNS[kind]) for name, kind, _ in refused]
+    assert answers == [f"refused {code}" for *_, code in refused]
     assert site.sql("SELECT count(*) FROM cells") == "0"
 
 
