@@ -121,6 +121,7 @@ RESULTS[PYTHON[0]] = {
     "echoed": """{('POST', 'a=1', 'yes', '"ä"')}""",
     "statuses": "([404, 404, 404], ['/echo', '/echo'], [1000000, 1000000])",
     "timeouts": "ReadTimeout ReadTimeout TimeoutError",
+    "zones": "13:00 CET 14:00 CEST",
     "files": r"('Be brief, 1/2.', False, b'\x82')",
 }
 

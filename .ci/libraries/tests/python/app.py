@@ -6,7 +6,9 @@ import json
 import socket
 import threading
 import urllib.request
+from datetime import UTC, datetime
 from pathlib import Path
+from zoneinfo import ZoneInfo
 
 import caxton
 import httpx
@@ -117,6 +119,14 @@ def files(*_):
     return loaded.render(name=fractions.Fraction(1, 2)), Path("private.txt").exists(), "é".encode("cp437")
 
 
+def zones(*_):
+    # The build embeds only the packages that are imported.
+    import tzdata  # noqa: F401
+
+    noons = [datetime(2030, month, 1, 12, tzinfo=UTC) for month in (1, 7)]
+    return " ".join(f"{noon.astimezone(ZoneInfo('Europe/Vienna')):%H:%M %Z}" for noon in noons)
+
+
 def native(*_):
     import markupsafe._speedups  # noqa: F401
 
@@ -124,7 +134,7 @@ def native(*_):
 CASES = {
     **{
         case.__name__: case
-        for case in (echoed, statuses, timeouts, live, parallel, many, race, journal, cancel, files, native)
+        for case in (echoed, statuses, timeouts, live, parallel, many, race, journal, cancel, files, zones, native)
     },
     "model": complete,
     "own": own,
