@@ -18,6 +18,8 @@ const SCHEDULE: &str = "caxton:schedule:";
 const TOPIC: &str = "caxton:topic:";
 /// The label of one of several parts of a reply.
 pub const PART: &str = "caxton:part";
+/// The label with which the node withdraws the parts of earlier attempts that had no journal.
+pub(crate) const RESET: &str = "caxton:reset";
 /// The delivery of a webhook; its name follows, and then `:` and the type of the event if the sender names one.
 pub const HOOK: &str = "caxton:hook:";
 
@@ -156,6 +158,14 @@ impl Envelope {
     pub(crate) fn is_part(&self) -> bool {
         self.performative == Performative::Agree && self.reply_with.as_deref() == Some(PART)
     }
+
+    /// Whether this withdraws the parts before it.
+    #[must_use]
+    pub fn is_reset(&self) -> bool {
+        self.sender == Principal::Node
+            && self.performative == Performative::Agree
+            && self.reply_with.as_deref() == Some(RESET)
+    }
 }
 
 #[cfg(test)]
@@ -182,5 +192,16 @@ mod tests {
         };
         assert_eq!(from("node").timer(), Some("tea"));
         assert_eq!(from("acme/two").timer(), None);
+    }
+
+    #[test]
+    fn only_the_node_withdraws_parts() {
+        let from = |sender| Envelope {
+            performative: Performative::Agree,
+            reply_with: Some(RESET.into()),
+            ..envelope(Uuid::from_u128(1), sender, "acme/one")
+        };
+        assert!(from("node").is_reset());
+        assert!(!from("acme/two").is_reset());
     }
 }

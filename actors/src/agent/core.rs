@@ -48,6 +48,8 @@ pub(crate) struct Job {
     /// Its sequence in the ledger; `None` if it is not durable.
     pub(crate) sequence: Option<u64>,
     pub(crate) attempts: u32,
+    /// Whether a program may have begun it already. `attempts` counts only failures: neither an interruption nor a crash.
+    pub(crate) may_have_begun: bool,
     /// Set if another leader has left it: the last durable message before it in its conversation.
     pub(crate) follows: Option<u64>,
     /// The last durable message that had not reached the mailbox when this one did.
@@ -74,6 +76,7 @@ impl Job {
             envelope,
             sequence,
             attempts: 0,
+            may_have_begun: false,
             follows: None,
             missed: 0,
             epoch: 0,

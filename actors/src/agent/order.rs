@@ -60,6 +60,7 @@ impl Job {
         let sequence = Some(pending.sequence);
         Self {
             attempts: pending.attempts,
+            may_have_begun: true,
             ..Self::new(pending.envelope, sequence, None, Instant::now())
         }
     }

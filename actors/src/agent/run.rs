@@ -1,6 +1,9 @@
 //! Runs one message: checks that it may run, chooses the version, and repeats its attempts while no other message may come between.
 
-use std::sync::{Arc, atomic::Ordering};
+use std::{
+    mem,
+    sync::{Arc, atomic::Ordering},
+};
 
 use ractor::ActorProcessingErr;
 use tokio::{sync::OwnedMutexGuard, time::Instant};
@@ -132,6 +135,12 @@ impl AgentState {
             let role = self.role(&job);
             if let Some(fault) = self.cancellation_without_journal(&job, role)? {
                 break (without_instance(fault, Usage::default()), lock);
+            }
+            // The log of a run knows which of its parts are still valid.
+            if mem::replace(&mut job.may_have_begun, true)
+                && self.journal_limit(&job, role).is_none()
+            {
+                self.arguments.gateway.withdraw_parts(&job.envelope);
             }
             let begun = self.canary.as_ref().map(|_| Instant::now());
             match self.attempt(&job, role).await {

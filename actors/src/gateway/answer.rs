@@ -18,6 +18,7 @@ use crate::{
     conversation::Overdue,
     entities::Activation,
     envelope::{Delivery, Envelope, Performative, Step, TraceParent},
+    labels,
     new_message::NewMessage,
     ports::{ProgramFailure, RefusedMessage},
 };
@@ -31,6 +32,15 @@ fn answer_of_node(
     reason: &str,
 ) -> Envelope {
     Envelope {
+        content: answer_content(kind, reason, &asked.receiver)
+            .into_bytes()
+            .into(),
+        ..empty_answer(asked, id, performative)
+    }
+}
+
+fn empty_answer(asked: &Envelope, id: MessageId, performative: Performative) -> Envelope {
+    Envelope {
         id,
         performative,
         sender: Principal::Node,
@@ -41,9 +51,7 @@ fn answer_of_node(
         in_reply_to: Some(asked.label()),
         reply_by: None,
         content_type: "application/json".into(),
-        content: answer_content(kind, reason, &asked.receiver)
-            .into_bytes()
-            .into(),
+        content: Arc::default(),
         delivery: Delivery::AtMostOnce,
         tokens: Vec::new(),
         behalf: Vec::new(),
@@ -87,6 +95,21 @@ impl Gateway {
         if let Some(answer) = self.runtime_answer(asked, performative, kind, reason) {
             self.deliver_answer(&answer, asked.id);
         }
+    }
+
+    /// Withdraws the parts that earlier attempts of `asked` have sent to clients. The reset takes the way of those parts, so it arrives
+    /// between them and the next ones. It has no content, and is neither traced nor shown to observers.
+    pub(crate) fn withdraw_parts(&self, asked: &Envelope) {
+        let Principal::Operator(operator) = &asked.sender else {
+            return;
+        };
+        let id = self.0.parts.ids.message();
+        let reset = Arc::new(Envelope {
+            reply_with: Some(labels::RESET.into()),
+            ..empty_answer(asked, id, Performative::Agree)
+        });
+        let is_answered = self.0.waiting.answer(operator, &reset);
+        self.answer_remotely(operator, &reset, Some(asked.id), is_answered);
     }
 
     /// Logs and counts a message that was refused after its reaction had ended, if an agent of this node sent it.

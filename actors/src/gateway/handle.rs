@@ -400,7 +400,9 @@ impl Gateway {
 
     /// The same, for a caller that has just read the clock.
     pub(crate) fn record_at(&self, now: SystemTime, envelope: &Envelope, step: Step) {
-        if envelope.is_part() && self.0.traced_streams.omits(envelope, &step) {
+        if envelope.is_reset()
+            || (envelope.is_part() && self.0.traced_streams.omits(envelope, &step))
+        {
             return;
         }
         let Some(step) = self.without_restricted(envelope, step) else {
@@ -450,6 +452,9 @@ impl Gateway {
         permit: &Permit,
         now: SystemTime,
     ) {
+        if envelope.is_reset() {
+            return;
+        }
         self.0.observers.send(envelope);
         self.record_at(
             now,

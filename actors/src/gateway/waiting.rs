@@ -93,7 +93,8 @@ impl Waiting {
             return false;
         };
         if answer.performative == Performative::Agree {
-            if let Some(waiter) = waiters.get(place).filter(|_| answer.is_part()) {
+            let is_streamed = answer.is_part() || answer.is_reset();
+            if let Some(waiter) = waiters.get(place).filter(|_| is_streamed) {
                 self.listeners
                     .send(&Channel::Parts(waiter.asked.id), answer);
             }

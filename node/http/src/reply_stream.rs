@@ -4,6 +4,7 @@
 //! receives the run's parts first, then those messages, and then the result.
 
 mod follower;
+mod unstored;
 
 use std::{collections::HashSet, sync::Arc};
 
@@ -15,8 +16,8 @@ use caxton_actors::{
     runs::parts::PartPosition,
 };
 use caxton_api::{
-    paths,
-    types::{ReplyEvent, SendMessage, Sent},
+    codes, paths,
+    types::{ReplyEvent, Reset, SendMessage, Sent},
     waits::HEAD_WITHIN,
 };
 use caxton_capabilities::{MessageId, PolicyAction, ResourceId, TraceId};
@@ -27,7 +28,10 @@ use futures_util::{
 };
 use tokio::time::timeout;
 
-use self::follower::{FollowedEvent, FollowedRequest, Progress};
+use self::{
+    follower::{FollowedEvent, FollowedRequest, Progress},
+    unstored::UnstoredParts,
+};
 use super::{
     call::Call,
     convert,
@@ -104,6 +108,7 @@ pub(crate) async fn stream_reply(call: &Call) -> Answer<Response> {
         };
         request.follow(position)
     });
+    let unstored = UnstoredParts::new(&node.tree.gateway, receiver.clone(), is_durable);
     let (sending, sender, sent_with) = (Arc::clone(context), caller.clone(), headers.clone());
     let request = async move {
         let sent = send_here(
@@ -122,12 +127,14 @@ pub(crate) async fn stream_reply(call: &Call) -> Answer<Response> {
         listener: node.tree.gateway.listen(Channel::Parts(id)),
         request: Some(request.boxed()),
         result: None,
+        has_ended: false,
         first: None,
         id,
         run,
         progress,
         position: (position.count > 0).then_some(position),
         logged: HashSet::new(),
+        unstored,
         message: None,
         trace,
         sent: 0,
@@ -161,12 +168,14 @@ struct Parts {
     position: Option<PartPosition>,
     /// The run's parts that also arrive as messages.
     logged: HashSet<String>,
+    unstored: UnstoredParts,
     listener: Listener,
     /// The listener's next message, while parts of the run may be left.
     message: Option<Result<Arc<Envelope>, Lagged>>,
     request: Option<BoxFuture<'static, Answer<Sent>>>,
     /// The result of the request, while parts before it are left.
     result: Option<Answer<Box<Sent>>>,
+    has_ended: bool,
     /// The step that has decided the status of the response.
     first: Option<Step>,
     trace: TraceId,
@@ -221,21 +230,42 @@ impl Parts {
 
     /// The next step, if it needs no wait.
     fn step_after_run(&mut self) -> Option<Step> {
+        if self.has_ended {
+            return Some(Step::Ended(None));
+        }
         while let Some(message) = self.message.take().or_else(|| self.listener.try_recv()) {
-            let part = match message {
-                Ok(part) => convert::message(&part),
+            let message = match message {
+                Ok(message) => message,
                 Err(Lagged { lost }) => return Some(Step::Lagged(lost)),
             };
-            if !self.logged.contains(&part.id) {
-                return Some(Step::Event(Box::new(ReplyEvent {
-                    part: Some(part),
-                    ..ReplyEvent::default()
-                })));
+            let mut event = ReplyEvent::default();
+            if message.is_reset() {
+                let keep = self.position.map_or(0, |position| position.count);
+                event.reset = self.unstored.withdraw().then_some(Reset { keep });
+            } else if self.unstored.has_other_leader() {
+                return Some(self.end_after_failover());
+            } else if !self.logged.contains(&message.id.to_string()) {
+                self.unstored.add();
+                event.part = Some(convert::message(&message));
+            }
+            if event.reset.is_some() || event.part.is_some() {
+                return Some(Step::Event(Box::new(event)));
             }
         }
-        self.request
-            .is_none()
-            .then(|| Step::Ended(self.result.take()))
+        let result = self.result.take()?;
+        if result.is_ok() && self.unstored.has_other_leader() {
+            return Some(self.end_after_failover());
+        }
+        self.has_ended = true;
+        Some(Step::Ended(Some(result)))
+    }
+
+    fn end_after_failover(&mut self) -> Step {
+        self.has_ended = true;
+        Step::Ended(Some(Err(Failure::new(
+            codes::NOT_READY,
+            "another node has taken over the agent in the middle of its answer, whose parts are not stored: deploy the agent with a journal",
+        ))))
     }
 }
 
@@ -257,9 +287,7 @@ impl Source for Parts {
             Step::Ended(None) => return Next::End,
         }
         self.sent += 1;
-        match self.position {
-            Some(position) => named(position.to_string(), event),
-            None => Next::Item(self.sent, event),
-        }
+        let id = self.position.map(|position| position.to_string());
+        named(id.unwrap_or_else(|| self.sent.to_string()), event)
     }
 }

@@ -9,7 +9,7 @@ use caxton_api::{
 };
 use caxton_cli::client::{Client, Request, sse::Events};
 use caxton_cluster_tests::{
-    Home,
+    Home, NodeProcess,
     operator::{durable, until},
 };
 use caxton_testing::rounds;
@@ -243,6 +243,103 @@ async fn stream_resumes_through_every_node_and_continues_over_a_failover() -> Re
     server.release();
     for mut stream in streams {
         assert_eq!(stream.rest().await?, format!("<1>The {REST}"));
+    }
+    Ok(())
+}
+
+/// Three nodes with the model `default`, and agents without a journal.
+async fn without_journal(agents: &[&str]) -> Result<(Home, Server, Vec<NodeProcess>)> {
+    let (mut home, server) = (Home::new(binary())?, Server::start().await?);
+    configure(&mut home, &server, "")?;
+    let (nodes, url) = (Vec::from(three_nodes(&home)?), server.url());
+    let deploy = |name: &&str| {
+        format!(
+            "caxton agent deploy demo:script --name {name} --no-journal --right 'model default' && "
+        )
+    };
+    let deployments = String::from_iter(agents.iter().map(deploy));
+    succeed(
+        &home,
+        &format!(
+            "caxton model add default --provider openai --url {url} && {deployments} caxton cluster status --wait healthy"
+        ),
+    )?;
+    Ok((home, server, nodes))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn attempt_without_a_journal_withdraws_the_parts_of_earlier_ones() -> Result<()> {
+    let (home, server, _nodes) = without_journal(&["job"]).await?;
+    let post = |script: &str| {
+        let message = SendMessage {
+            wait_ms: Some(600_000),
+            ..durable("job", "request", script)
+        };
+        Request::new("POST".parse()?, paths::REPLY_STREAM)
+            .json(&message)
+            .context("no request")
+    };
+    let again = "part-now a\nmodel default hello\nif-error trap\npart-now b\npart c";
+    let only_first = "model default hello\nif-error part-now a\nif-error trap";
+    let only_second = "model default hello\nif-error trap\npart-now a";
+    for context in ["dev", "node-2", "node-3"] {
+        let client = home.client_of(Some(context))?;
+        for (script, expected) in [(again, "a<0>abc"), (only_first, "a<0>"), (only_second, "a")] {
+            server.refuse_next(1, 400, 0);
+            let mut stream = Stream::open(&client, post(script)?, None).await?;
+            assert_eq!(stream.rest().await?, expected, "through {context}");
+        }
+    }
+
+    server.refuse_next(1, 400, 0);
+    let printed = succeed(
+        &home,
+        &format!("caxton message send --to job --stream -q --content '{again}\nsay abc' 2>&1"),
+    )?;
+    ensure!(printed.starts_with("abc"), "{printed}");
+
+    let interrupted = post("part-now a\nmodel default please wait\npart-now b")?;
+    let mut stream = Stream::open(&home.client()?, interrupted, None).await?;
+    server.until_waiting(1).await?;
+    succeed(&home, "caxton agent stop job")?;
+    server.until_waiting(0).await?;
+    server.release();
+    succeed(&home, "caxton agent start job")?;
+    assert_eq!(stream.rest().await?, "a<0>ab");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stream_without_a_journal_starts_again_or_fails_at_a_failover() -> Result<()> {
+    // One of three nodes leads two of four agents. Each of the other nodes gets a client of one.
+    let agents = ["one", "two", "three", "four"];
+    let (home, server, mut nodes) = without_journal(&agents).await?;
+    let (mut contexts, mut led) = (vec!["dev", "node-2", "node-3"], [vec![], vec![], vec![]]);
+    for agent in agents {
+        let shown = succeed(&home, &format!("caxton agent show {agent} --jq .node"))?;
+        let leader = contexts.iter().position(|name| shown.contains(name));
+        led.get_mut(leader.unwrap_or(0))
+            .context("no node")?
+            .push(agent);
+    }
+    let most = led.into_iter().enumerate().max_by_key(|(_, led)| led.len());
+    let (leader, led) = most.context("no leader")?;
+    contexts.remove(leader);
+    let mut streams = Vec::new();
+    for (agent, context) in led.into_iter().zip(contexts) {
+        let request = post_to(agent, "part-now a\nmodel default please wait\npart-now b")?;
+        let mut stream = Stream::open(&home.client_of(Some(context))?, request, None).await?;
+        assert_eq!(stream.read(1).await?, "a");
+        streams.push(stream);
+    }
+    nodes.remove(leader).kill()?;
+    server.release();
+    for mut stream in streams {
+        // The reset reaches a client of the new leader, and others only if their node has asked it in time.
+        match stream.rest().await {
+            Ok(text) => assert_eq!(text, "<0>ab"),
+            Err(error) => contains(&error.to_string(), "another node has taken over")?,
+        }
     }
     Ok(())
 }
