@@ -1,9 +1,80 @@
 //! Cancellation of runs.
 
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+
 use anyhow::Result;
 use caxton_cluster_tests::operator::until;
 
-use super::{contains, runs::site};
+use super::{
+    contains,
+    runs::{site, until_calls},
+};
+
+/// Tasks that are open at the cancellation.
+const OPEN: [&str; 4] = [
+    "start nap 86400000\n",
+    "start promise never-NAME\n",
+    "start ask-within 86400000 default/job/asked-NAME promise never\n",
+    "",
+];
+/// Steps of a compensation, each with one call.
+const UNDO: [&str; 4] = [
+    "fetch POST URL/small undo-NAME\n",
+    "model default undo-NAME\n",
+    "nap 20\nfetch POST URL/small undo-NAME\n",
+    "start nap 86400000\nstart fetch POST URL/small undo-NAME\nany\n",
+];
+
+/// Three of the choices, which only the seed decides.
+fn drawn(seed: usize, choices: [&str; 4]) -> String {
+    let draw = |step: usize| {
+        let mut hasher = DefaultHasher::new();
+        (seed, step, choices).hash(&mut hasher);
+        let choice = choices.get(usize::from(hasher.finish().to_le_bytes()[0]) % choices.len());
+        choice.map(|choice| choice.replace("NAME", &format!("{seed}-{step}")))
+    };
+    (0..3).filter_map(draw).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn random_programs_compensate_to_their_end_with_a_kill_at_each_step() -> Result<()> {
+    const SEEDS: usize = 10;
+    let mut site = site("").await?;
+    site.server.hold_new_calls();
+    let mut runs = Vec::new();
+    for seed in 0..SEEDS {
+        let (open, undo) = (drawn(seed, OPEN), drawn(seed, UNDO));
+        let script = format!("{open}start fetch GET URL/small\nall\nsay undo\n{undo}say undone");
+        runs.push(site.begin(&format!("job/{seed}"), &script).await?);
+    }
+    until_calls(&site.server, SEEDS).await?;
+    for id in &runs {
+        site.sh(&format!("caxton run cancel {id}"))?;
+    }
+    // Each step is held, and is answered when it is repeated after the kill.
+    for calls in [2, 4, 6] {
+        until_calls(&site.server, calls * SEEDS).await?;
+        site = site.crash()?;
+    }
+    for (seed, id) in runs.iter().enumerate() {
+        let output = site.output(id, "cancelled").await?;
+        let (work, undo) = output.split_once("\nundo\n").unwrap_or_default();
+        let is_cancelled = |line: &str| line.starts_with("error cancelled");
+        assert!(work.lines().all(is_cancelled), "{output}");
+        assert!(
+            undo.ends_with("undone") && !undo.contains("error"),
+            "{output}"
+        );
+        let calls = site.server.calls();
+        let steps = calls.iter().filter_map(|call| {
+            let (_, rest) = call.body.split_once(&format!("undo-{seed}-"))?;
+            rest.chars().next()
+        });
+        assert_eq!(String::from_iter(steps), "001122", "seed {seed}");
+    }
+    assert_eq!(site.server.calls().len(), 7 * SEEDS);
+    Ok(())
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cancellation_ends_open_calls_and_compensation_survives_a_kill() -> Result<()> {
