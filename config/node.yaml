@@ -661,7 +661,7 @@ keys:
     # The key ring: `projects/PROJECT/locations/LOCATION/keyRings/RING`.
     #key_ring:
 
-    # File with the JSON key of a service account, or with an access token. It is read for each call.
+    # File with the JSON of a service account or an external account, or with an access token. It is read for each call.
     #credentials_file:
 
     # Where new keys are created: `hsm` or `software`.

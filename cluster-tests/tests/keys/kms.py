@@ -6,6 +6,7 @@ exists it answers 503. Google creates FOLDER/sought when the state of a key is r
 aws          moto, which has no ML-DSA. botocore checks the signature and the parameters of each request.
 aws-ml-dsa   the same, with ML-DSA keys as the API reference of AWS KMS describes them.
 google       Cloud KMS, as its REST reference describes it: Google has no emulator. Only software keys have ML-DSA.
+             Its STS takes `token-of-the-pod`. Each token that it issues is a line of FOLDER/exchanges.
 """
 
 import base64
@@ -133,8 +134,31 @@ def google():
         is_current = claims["iat"] <= time.time() < claims["exp"] <= claims["iat"] + 3600
         return is_current and (claims["iss"], claims["sub"], claims["aud"]) == (email, email, "https://cloudkms.googleapis.com/")
 
+    issued, base = {}, "urn:ietf:params:oauth:"
+
+    def issue(kind):
+        token = os.urandom(16).hex()
+        issued[f"Bearer {token}"] = kind
+        with open(FOLDER / "exchanges", "a") as log:
+            print(kind, file=log)
+        return token
+
+    def exchange(form):
+        assert (form["grant_type"], form["audience"]) == (f"{base}grant-type:token-exchange", "//pool")
+        assert (form["requested_token_type"], form["subject_token_type"]) == (f"{base}token-type:access_token", f"{base}token-type:jwt")
+        assert form["scope"] == "https://www.googleapis.com/auth/cloud-platform"
+        if form["subject_token"] != "token-of-the-pod":
+            return answer({"error": "invalid_grant", "error_description": f"Unable to parse {form['subject_token']}."}, 400)
+        return answer({"access_token": issue("federated"), "token_type": "Bearer", "expires_in": 3599})
+
     def serve(request):
-        if not is_signed(request):
+        kind = issued.get(request.headers.get("Authorization"))
+        if request.path == "/v1/token":
+            return exchange(request.form)
+        if request.path.endswith(":generateAccessToken"):
+            assert (kind, request.json["lifetime"]) == ("federated", "3600s")
+            return answer({"accessToken": issue("impersonated")})
+        if not kind and not is_signed(request):
             return error(401, "UNAUTHENTICATED")
         path, body = request.path.removeprefix("/v1/"), json.loads(request.get_data() or "{}")
         if path == ring:

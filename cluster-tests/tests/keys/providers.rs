@@ -1,7 +1,10 @@
 //! The life of a CA in each provider, and the move of a cluster from files into one.
 
+use std::fs;
+
 use anyhow::Result;
 use caxton_testing::needs;
+use serde_json::{Value, json};
 
 use super::site::{Provider, Site};
 
@@ -110,6 +113,61 @@ fn ca_lives_in_aws_kms() -> Result<()> {
 fn ca_lives_in_google_kms() -> Result<()> {
     needs!(Kms, ExternalMu, Curl);
     check_life(Provider::Service("google"), true)
+}
+
+#[test]
+fn token_of_a_pod_is_exchanged_for_one_of_google() -> Result<()> {
+    needs!(Kms);
+    let mut site = Site::with(Provider::Service("google"))?;
+    site.configure("security: {ca_provider: google-kms}")?;
+    let url = site.sh("grep -o 'http://[0-9.:]*' node.yaml")?;
+    let (url, pod) = (url.trim(), site.path("pod"));
+    let account = |source: Value, more: Value| {
+        let mut account = json!({
+            "type": "external_account", "audience": "//pool", "token_url": format!("{url}/v1/token"),
+            "subject_token_type": "urn:ietf:params:oauth:token-type:jwt", "credential_source": source,
+        });
+        for (name, value) in more.as_object().into_iter().flatten() {
+            account[name] = value.clone();
+        }
+        account.to_string()
+    };
+    let (credentials, file) = (site.path("credentials"), json!({ "file": pod }));
+    fs::write(&pod, "stolen-secret")?;
+    for (source, more, expected) in [
+        (file.clone(), json!({}), "answers 400: Unable to parse ."),
+        (json!({ "url": url }), json!({}), "asks no metadata service"),
+        (
+            file.clone(),
+            json!({ "token_url": format!("{}/v1/token", url.replace("127.0.0.1", "localhost")) }),
+            "must begin with `https://`",
+        ),
+    ] {
+        fs::write(&credentials, account(source, more))?;
+        let refused = format!("{:#}", site.found(1, "").unwrap_err());
+        let refused = Vec::from_iter(refused.split_whitespace()).join(" ");
+        assert!(refused.contains(expected), "{refused}");
+    }
+
+    fs::write(&pod, "token-of-the-pod\n")?;
+    fs::write(&credentials, account(file, json!({})))?;
+    site.found(1, "")?;
+    let exchanges = fs::read_to_string(site.path("exchanges"))?;
+    let rotate = "caxton security rotate-intermediate --wait && caxton security retire --yes";
+    site.on(1, rotate)?;
+    assert_eq!(fs::read_to_string(site.path("exchanges"))?, exchanges);
+
+    fs::write(&pod, r#"{"id_token": "token-of-the-pod"}"#)?;
+    let format = json!({ "type": "json", "subject_token_field_name": "id_token" });
+    let impersonation = json!({ "service_account_impersonation_url": format!("{url}/v1/caxton:generateAccessToken") });
+    fs::write(
+        site.path("new"),
+        account(json!({ "file": pod, "format": format }), impersonation),
+    )?;
+    site.sh("chmod 600 new && mv new credentials")?;
+    site.on(1, rotate)?;
+    assert!(fs::read_to_string(site.path("exchanges"))?.contains("impersonated"));
+    Ok(())
 }
 
 #[test]

@@ -1,13 +1,13 @@
 //! Exchanges the token of a pod at STS for the short-lived credentials of its role, and renews them.
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, SystemTime},
 };
 
 use caxton_config::AwsRole;
 use caxton_egress::{Client, Destination};
-use caxton_environment::outbound::read_token;
+use caxton_environment::{outbound::read_token, short_lived::ShortLived};
 use http::{HeaderMap, HeaderValue, Method, header};
 use jiff::Timestamp;
 use url::form_urlencoded::Serializer;
@@ -23,19 +23,11 @@ const ACTION: &str = "AssumeRoleWithWebIdentity";
 /// Shorter than the deadline of any request that needs the credentials.
 const TIMEOUT: Duration = Duration::from_secs(5);
 const ANSWER_BYTES_MAX: usize = 64 << 10;
-/// After a failed renewal, while the credentials are still valid.
-const PAUSE: Duration = Duration::from_secs(30);
-
-struct Held {
-    credentials: Arc<Credentials>,
-    renewal: SystemTime,
-    end: SystemTime,
-}
 
 pub(crate) struct Role {
     settings: AwsRole,
     url: String,
-    held: Mutex<Option<Held>>,
+    held: ShortLived<Credentials>,
 }
 
 impl std::fmt::Debug for Role {
@@ -51,41 +43,17 @@ impl Role {
         Self {
             settings: settings.clone(),
             url: url.unwrap_or_else(|| format!("https://{host}/")),
-            held: Mutex::default(),
+            held: ShortLived::default(),
         }
     }
 
-    fn held(&self) -> MutexGuard<'_, Option<Held>> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Renews them after half of their time, so that they outlast an outage of STS.
     pub(crate) async fn credentials(
         &self,
         client: &Client,
         now: SystemTime,
     ) -> Result<Arc<Credentials>, AwsError> {
-        let mut valid = None;
-        if let Some(held) = self.held().as_mut().filter(|held| now < held.end) {
-            if now < held.renewal {
-                return Ok(Arc::clone(&held.credentials));
-            }
-            // Other requests use them meanwhile.
-            held.renewal = now + PAUSE;
-            valid = Some(Arc::clone(&held.credentials));
-        }
-        match within(TIMEOUT, self.assume(client)).await {
-            Ok((credentials, end)) => {
-                let credentials = Arc::new(credentials);
-                *self.held() = Some(Held {
-                    credentials: Arc::clone(&credentials),
-                    renewal: now + end.duration_since(now).unwrap_or_default() / 2,
-                    end,
-                });
-                Ok(credentials)
-            }
-            Err(error) => valid.ok_or(error),
-        }
+        let assumed = async { within(TIMEOUT, self.assume(client)).await };
+        self.held.get(now, assumed).await
     }
 
     /// The request needs no signature.

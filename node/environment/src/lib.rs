@@ -8,6 +8,7 @@
 //! | [`jobs`] | the state of its work in the background |
 //! | [`key_files`] | reads certificates and keys |
 //! | [`outbound`] | the CAs and the proxy of connections to other servers |
+//! | [`short_lived`] | renews the credentials of its platform |
 #![forbid(unsafe_code)]
 #![expect(
     missing_docs,
@@ -20,6 +21,7 @@ pub mod disk;
 pub mod jobs;
 pub mod key_files;
 pub mod outbound;
+pub mod short_lived;
 mod system;
 
 pub use system::Environment;

@@ -1,23 +1,17 @@
 //! Google Cloud KMS as a provider, by its REST API. A name is the id of a key in the configured ring, or a resource name.
 
-use std::{
-    path::PathBuf,
-    time::{Duration, UNIX_EPOCH},
-};
+mod credentials;
 
-use aws_lc_rs::{
-    rand::SystemRandom,
-    signature::{RSA_PKCS1_SHA256, RsaKeyPair},
-};
-use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use std::{path::PathBuf, time::Duration};
+
 use caxton_config::{GoogleKmsSettings, ProtectionLevel};
 use caxton_egress::Client;
-use caxton_environment::{Environment, outbound::read_secret};
 use caxton_pki::{KeyAlgorithm, PublicKey, pem};
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
+use self::credentials::Credentials;
 use crate::{
     backend::{Backend, Call, Cause, Failure},
     https::{
@@ -35,46 +29,11 @@ const DENIED: &str = "PERMISSION_DENIED";
 pub(crate) struct GoogleKms {
     client: Client,
     settings: GoogleKmsSettings,
-    credentials_file: PathBuf,
-}
-
-/// An access token as it is, or a token that a service account signs for itself (AIP-4111).
-fn bearer(credentials: &str) -> Result<String, String> {
-    if !credentials.starts_with('{') {
-        return Ok(credentials.to_owned());
-    }
-    let unusable = || "expected the JSON key of a service account, or an access token".to_owned();
-    let account: Value = serde_json::from_str(credentials).map_err(|_malformed| unusable())?;
-    let field = |name| text(&account, name).map_err(|_missing| unusable());
-    let der = pem::decode_section(field("/private_key")?, "PRIVATE KEY")
-        .map_err(|_malformed| unusable())?;
-    let key = RsaKeyPair::from_pkcs8(&der).map_err(|_rejected| unusable())?;
-    let now = Environment::new()
-        .now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default()
-        .as_secs();
-    let email = field("/client_email")?;
-    let parts = [
-        json!({ "alg": "RS256", "typ": "JWT", "kid": field("/private_key_id")? }),
-        json!({ "iss": email, "sub": email, "aud": SERVICE, "iat": now, "exp": now + 3_600 }),
-    ];
-    let signed = parts
-        .map(|part| URL_SAFE_NO_PAD.encode(part.to_string()))
-        .join(".");
-    let mut signature = vec![0; key.public_modulus_len()];
-    key.sign(
-        &RSA_PKCS1_SHA256,
-        &SystemRandom::new(),
-        signed.as_bytes(),
-        &mut signature,
-    )
-    .map_err(|_unspecified| unusable())?;
-    Ok(format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature)))
+    credentials: Credentials,
 }
 
 impl GoogleKms {
-    pub(crate) const fn new(
+    pub(crate) fn new(
         client: Client,
         settings: GoogleKmsSettings,
         credentials_file: PathBuf,
@@ -82,7 +41,7 @@ impl GoogleKms {
         Self {
             client,
             settings,
-            credentials_file,
+            credentials: Credentials::new(credentials_file),
         }
     }
 
@@ -100,14 +59,11 @@ impl GoogleKms {
 
     /// A POST, or without a body a GET.
     async fn send(&self, path: &str, body: Option<&Value>) -> Result<Value, Failure> {
-        let token = read_secret(&self.credentials_file).and_then(|text| bearer(text.expose()));
-        let token = token.map_err(|why| {
-            Cause::Refused.because(format!("`keys.google_kms.credentials_file`: {why}"))
-        })?;
+        let token = self.credentials.token(&self.client).await?;
         let endpoint = self.settings.endpoint.as_deref().unwrap_or(SERVICE);
         let to = destination(&format!("{}/v1/{path}", endpoint.trim_end_matches('/')))?;
         let headers = [
-            ("authorization", format!("Bearer {token}")),
+            ("authorization", format!("Bearer {}", token.expose())),
             ("content-type", "application/json".to_owned()),
         ];
         let method = if body.is_some() {
