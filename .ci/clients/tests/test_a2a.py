@@ -69,10 +69,22 @@ def test_agent_without_a_journal_answers_with_a_message(cluster, streaming):
 def test_stream_has_the_task_its_parts_and_its_end(cluster):
     events = use(cluster.urls[0], "jobs", lambda client: send(client, "part-now a\npart-now b\nsay done"))
     assert events[0].task.status.state == State.TASK_STATE_SUBMITTED
+    assert events[1].status_update.status.state == State.TASK_STATE_WORKING
     assert artifacts_in(events) == {"parts": "ab", "reply": "done"}
     assert events[-1].status_update.status.state == State.TASK_STATE_COMPLETED
     status = use(cluster.urls[0], "jobs", lambda client: send(client, "fail out of stock"))[-1].status_update.status
     assert status.state == State.TASK_STATE_FAILED and "out of stock" in status.message.parts[0].text
+
+
+def test_stream_of_a_task_that_waits_without_a_part_says_that_it_works(cluster):
+    async def work(client):
+        stream = client.send_message(request("promise paid"))
+        task = (await anext(stream)).task.id
+        assert (await anext(stream)).status_update.status.state == State.TASK_STATE_WORKING
+        cluster.run("run", "resolve", task, "paid", "--content", "yes")
+        assert artifacts_in([event async for event in stream]) == {"reply": "yes"}
+
+    use(cluster.urls[0], "jobs", work)
 
 
 def test_waiting_task_is_followed_and_cancelled_through_another_node(cluster):
@@ -88,7 +100,10 @@ def test_waiting_task_is_followed_and_cancelled_through_another_node(cluster):
     async def work(client):
         events = client.subscribe(a2a.SubscribeToTaskRequest(id=task))
         assert (await anext(events)).task.id == task
-        assert artifacts_in([await anext(events)]) == {"parts": "a"}
+        # The task may have been queued, and then a status comes first.
+        while not (artifacts := artifacts_in([await anext(events)])):
+            pass
+        assert artifacts == {"parts": "a"}
         await client.cancel_task(a2a.CancelTaskRequest(id=task))
         assert [event async for event in events][-1].status_update.status.state == State.TASK_STATE_CANCELED
         assert (await client.get_task(a2a.GetTaskRequest(id=task))).status.state == State.TASK_STATE_CANCELED

@@ -1,9 +1,12 @@
-//! The stream of a task: the task, its parts as the artifact `parts`, the artifact `reply`, and its last status.
+//! The stream of a task: the task, the status `WORKING`, its parts as the artifact `parts`, the artifact `reply`, and its last status.
+
+use std::{future::ready, time::Duration};
 
 use axum::response::Response;
 use caxton_api::types::Run;
 use futures_util::{StreamExt as _, future::BoxFuture, stream};
 use serde_json::{Value, json};
+use tokio::time::sleep;
 
 use super::{documents, ended, run_of};
 use crate::{
@@ -17,6 +20,20 @@ use crate::{
 };
 
 type Opening = BoxFuture<'static, Result<Events, Refusal>>;
+/// The next event, with the further ones.
+type NextEvent = BoxFuture<'static, Result<(Event, Events), Refusal>>;
+
+/// The first and the longest pause between two looks at a run that has not begun. The stream of a run has no event for its start.
+const START_PAUSES: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(8));
+
+fn next_event(
+    opening: impl Future<Output = Result<Events, Refusal>> + Send + 'static,
+) -> NextEvent {
+    Box::pin(async move {
+        let mut events = opening.await?;
+        Ok((events.next().await?, events))
+    })
+}
 
 struct Updates {
     client: Client,
@@ -38,13 +55,10 @@ pub(super) fn respond(client: Client, id: &Value, run: Run, opening: Opening) ->
         run,
         parts: Vec::new(),
     };
-    let rest = stream::unfold(Some((updates, opening)), async |open| {
-        let (mut updates, opening) = open?;
-        Some(match updates.next(opening).await {
-            Ok((text, events)) => (
-                text,
-                events.map(|events| (updates, Box::pin(std::future::ready(Ok(events))) as Opening)),
-            ),
+    let rest = stream::unfold(Some((updates, next_event(opening))), async |open| {
+        let (mut updates, next) = open?;
+        Some(match updates.next(next).await {
+            Ok((text, next)) => (text, next.map(|next| (updates, next))),
             Err(refusal) => (event(&Error::from(refusal).document(&updates.id)), None),
         })
     });
@@ -68,10 +82,42 @@ impl Updates {
         )
     }
 
-    /// The updates for the next event, and the further events unless it was the last.
-    async fn next(&mut self, opening: Opening) -> Result<(String, Option<Events>), Refusal> {
-        let mut events = opening.await?;
-        let text = match events.next().await? {
+    fn status_update(&self) -> String {
+        let status = documents::status(&self.run);
+        self.update("statusUpdate", json!({ "status": status }))
+    }
+
+    /// Returns when the run is seen to work or to wait.
+    async fn until_begun(&self) {
+        let mut pause = START_PAUSES.0;
+        loop {
+            sleep(pause).await;
+            let run = self.client.run(&self.run.id).await;
+            if run.is_ok_and(|run| run.state != "queued" && !run.has_ended()) {
+                return;
+            }
+            pause = (pause * 2).min(START_PAUSES.1);
+        }
+    }
+
+    /// The next updates, and the event after them unless they are the last.
+    async fn next(&mut self, mut next: NextEvent) -> Result<(String, Option<NextEvent>), Refusal> {
+        if self.run.state == "queued" {
+            let arrived = tokio::select! {
+                arrived = &mut next => Some(arrived?),
+                () = self.until_begun() => None,
+            };
+            let has_ended = matches!(arrived, Some((Event::Result(_), _)));
+            if let Some(arrived) = arrived {
+                next = Box::pin(ready(Ok(arrived)));
+            }
+            if !has_ended {
+                "running".clone_into(&mut self.run.state);
+                return Ok((self.status_update(), Some(next)));
+            }
+        }
+        let (arrived, events) = next.await?;
+        let text = match arrived {
             Event::Part(part) => {
                 let part = documents::part(&part);
                 self.parts.push(part.to_string());
@@ -96,13 +142,9 @@ impl Updates {
                         json!({ "artifact": reply, "lastChunk": true }),
                     )
                 });
-                let status = self.update(
-                    "statusUpdate",
-                    json!({ "status": documents::status(&self.run) }),
-                );
-                return Ok((reply.unwrap_or_default() + &status, None));
+                return Ok((reply.unwrap_or_default() + &self.status_update(), None));
             }
         };
-        Ok((text, Some(events)))
+        Ok((text, Some(next_event(ready(Ok(events))))))
     }
 }
