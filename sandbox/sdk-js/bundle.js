@@ -36,6 +36,10 @@ const WEB_GLOBAL = new RegExp(
 /** A use of src/engine/process.js. */
 const PROCESS_GLOBAL = /\bprocess\??\.env\b/;
 
+/** The module that src/ai-sdk.js changes, and the line that does it. `require` works in both kinds of modules. */
+const AI_SDK_OPENAI = /node_modules[\\/]@ai-sdk[\\/]openai[\\/]dist[\\/]index\.m?js$/;
+const AI_SDK_CHANGE = `\n;require(${JSON.stringify(join(SDK, 'src/ai-sdk.js'))}).sendWholeHistories(createOpenAI);\n`;
+
 const WAY_OUT = 'Use a package that runs in browsers, or run this code as a remote agent.';
 
 /**
@@ -116,6 +120,7 @@ export async function build(root, entry, redirect, more) {
     plugin.onLoad({ filter: /./, namespace: 'import' }, ({ path }) => ({
       contents: `module.exports = caxtonImport${imports.push(path) - 1};`,
     }));
+    plugin.onLoad({ filter: AI_SDK_OPENAI }, ({ path }) => ({ contents: readFileSync(path, 'utf8') + AI_SDK_CHANGE }));
   }
   try {
     const { outputFiles, metafile } = await esbuildOf(root).build({

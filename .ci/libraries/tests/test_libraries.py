@@ -102,7 +102,7 @@ RESULTS = {
         "zod": "true,false",
         "collect": "2,4",
         **dict.fromkeys(["own-responses", "own-responses-stream", "own-chat-stream"], "answer(NAME)"),
-        **dict.fromkeys(["own-anthropic-stream", "own-ai-history"], "answer(NAME)"),
+        **dict.fromkeys(["own-anthropic-stream", "own-ai-history", "own-ai-pruned"], "answer(NAME)"),
         **dict.fromkeys(["own-ai-tools", "own-ai-stream"], "answer(pen: 1.20)"),
         "own-ai-object": "pen",
         "own-sdk": "pen,pen,1,2",

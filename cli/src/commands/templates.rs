@@ -242,6 +242,7 @@ const JS_SDK: &[File] = copies!("sdk-js" => "sdk":
     "index.js",
     "lower.js",
     "package.json",
+    "src/ai-sdk.js",
     "src/component.js",
     "src/contract.d.ts",
     "src/databases.js",

@@ -2,7 +2,7 @@
 
 import { createOpenAI, openai as aiOpenai } from '@ai-sdk/openai';
 import Anthropic from '@anthropic-ai/sdk';
-import { Output, embed, generateText, stepCountIs, streamText, tool } from 'ai';
+import { Output, embed, generateText, pruneMessages, stepCountIs, streamText, tool } from 'ai';
 import { type Message, complete as completeOwn, embed as embedOwn, secretPlaceholder, sendPart, tasks } from 'caxton';
 import OpenAI from 'openai';
 import { z } from 'zod';
@@ -52,6 +52,12 @@ const OWN_CASES: typeof CASES = {
     const first = streamText({ model: aiOpenai('mock'), prompt: 'first' });
     const messages = [{ role: 'user' as const, content: 'first' }, ...(await first.response).messages];
     return (await generateText({ model: aiOpenai('mock'), messages: [...messages, { role: 'user', content }] })).text;
+  },
+  async 'own-ai-pruned'(_, content) {
+    const answer = (await streamText({ model: aiOpenai('mock'), prompt: 'first' }).response).messages;
+    if (JSON.stringify(answer).includes('reasoning')) return 'the answer has a part of reasoning';
+    const messages = pruneMessages({ messages: [...answer, { role: 'user', content }], reasoning: 'all' });
+    return (await generateText({ model: aiOpenai('mock'), messages })).text;
   },
   async 'own-ai-object'(_, prompt) {
     const output = Output.object({ schema: z.object({ item: z.string() }) });

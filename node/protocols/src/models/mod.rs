@@ -134,6 +134,7 @@ impl ModelRequest {
             },
             is_streamed: is_true(&body, "/stream") && protocol != Protocol::Embeddings,
             has_usage: is_true(&body, "/stream_options/include_usage"),
+            may_refer_to_items: body.get("store") != Some(&Value::Bool(false)),
             is_base64: text(&body, "/encoding_format") == "base64",
             events: 0,
         };
@@ -153,6 +154,8 @@ pub struct ResponseWriter {
     is_streamed: bool,
     /// Whether a stream of chat completions ends with the usage.
     has_usage: bool,
+    /// Whether the client of Responses may later send the id of an item instead of the item.
+    may_refer_to_items: bool,
     /// Whether vectors are sent in base 64.
     is_base64: bool,
     /// The events of the stream so far.

@@ -1,8 +1,8 @@
 //! OpenAI's Responses.
 //!
-//! Clients expect the provider to store the output, and later refer to a message by its id. The node stores nothing, so the id of a
-//! message contains its text. A streamed message gets its id before its text. It is followed by an empty item of reasoning with such
-//! an id, which clients return with it.
+//! Unless a request has `store: false`, its client may expect the provider to store the output, and later refer to a message by its id.
+//! The node stores nothing, so the id of such a message contains its text. A streamed message gets its id before its text. It is
+//! followed by an empty item of reasoning with such an id, which clients return with it.
 
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use caxton_egress::models::{Completion, Prompt, Role, ToolCall, Turn};
@@ -55,7 +55,7 @@ fn add_item(turns: &mut Vec<Turn>, item: &Value, next: Option<&Value>) -> Result
         "reasoning" => return Ok(()),
         "item_reference" if id.starts_with(REASONING) => return Ok(()),
         "item_reference" => {
-            let unknown = "the node stores no items: send the item itself, or set `store` to false. With the AI SDK, use `openai.chat(MODEL)`; `openai(MODEL)` needs @ai-sdk/openai 3.0.73, and a history with its reasoning";
+            let unknown = "the node stores no items: send the item itself, or set `store` to false. With the AI SDK, build the program with the `sdk` folder of a new project. Otherwise `openai(MODEL)` needs @ai-sdk/openai 3.0.73, and a history with its reasoning";
             let following = next.and_then(|next| text(next, "/id").strip_prefix(REASONING));
             let whole = following.filter(|following| following.starts_with(id));
             Turn::new(
@@ -174,7 +174,9 @@ pub(super) fn finish(writer: &mut ResponseWriter, completion: &Completion) -> St
         ]
         .concat();
         let message = |id: &str| json!({ "type": "message", "id": id, "status": status, "role": "assistant", "content": [text_part(&completion.text)] });
-        output = if writer.is_streamed {
+        output = if !writer.may_refer_to_items {
+            vec![message(&message_id(writer))]
+        } else if writer.is_streamed {
             let reasoning =
                 json!({ "type": "reasoning", "id": ([REASONING, &whole].concat()), "summary": [] });
             vec![message(&message_id(writer)), reasoning]

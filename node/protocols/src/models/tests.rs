@@ -237,3 +237,20 @@ fn streamed_message_keeps_its_id_and_is_valid_input() {
     }
     assert!(parse("responses", json!({ "input": [reference(0)] })).is_err());
 }
+
+#[test]
+fn client_that_stores_nothing_gets_only_the_message() {
+    let completion = Completion {
+        text: "ä".to_owned(),
+        ..Completion::default()
+    };
+    for stream in [false, true] {
+        let request = json!({ "input": "a", "stream": stream, "store": false });
+        let body = parse("responses", request)
+            .unwrap()
+            .writer
+            .finish(&completion);
+        assert!(body.contains(r#""id":"msg_1""#), "{body}");
+        assert!(!body.contains(".text.") && !body.contains("rs_"), "{body}");
+    }
+}
