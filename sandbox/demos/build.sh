@@ -22,7 +22,7 @@ KEPT="$HERE/wasm"
 CACHE=${CAXTON_GUEST_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/caxton-guests}
 
 # Pinned, so that two people build the same bytes.
-JCO=1.35.0 # Programs that 1.43 builds trap in cli/templates/check.sh.
+JCO=1.43.0
 COMPONENTIZE_PY=0.25.1
 WASM_TOOLS=1.262
 WIT_BINDGEN=0.63.0

@@ -249,6 +249,7 @@ const JS_SDK: &[File] = copies!("sdk-js" => "sdk":
     "src/development/entry.js",
     "src/development/load.js",
     "src/engine/globals.js",
+    "src/engine/integers.js",
     "src/engine/jobs.js",
     "src/engine/process.js",
     "src/model-keys.js",

@@ -25,7 +25,7 @@ function resultOf(receiver, call = ask) {
 function resultsOfTasks() {
   const paid = tasks.promise('paid');
   const { url } = paid;
-  const [one, two] = tasks.all(tasks.ask('echo', 'one'), tasks.ask('echo', 'two'), tasks.sleep(10));
+  const [one, two] = tasks.all(tasks.ask('echo', 'one'), tasks.ask(new Outgoing('request', 'echo', 'two', { replyWithin: 60_000 })), tasks.sleep(10));
   const unknown = resultOf('nobody', (receiver, text) => tasks.ask(receiver, text).wait());
   const timeout = tasks.sleep(3_600_000);
   if (tasks.first(timeout, paid) !== paid) return 'timeout';

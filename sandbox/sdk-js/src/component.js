@@ -28,6 +28,7 @@ import * as tasks from 'caxton-tasks';
 import * as development from 'caxton-development';
 import program, * as exported from 'caxton-program';
 
+import { completionIn, dueOut, eventIn, limitsOut, messageIn, messageOut, requestOut, timerIn } from './engine/integers.js';
 import { endBuild, runJobs } from './engine/jobs.js';
 import { CallError, ContractError, Denied, FetchError, ModelError, errorOf } from './errors.js';
 import { locateScopes, newScope } from './host.js';
@@ -78,10 +79,15 @@ function optional(name, call, ForRecord) {
   };
 }
 
+const narrow = optional('authority', authority.narrow);
+const delegate = optional('authority', authority.delegate);
+const sendRequest = optional('http', http.fetch, FetchError);
 const complete = optional('models', models.complete, ModelError);
 const startStream = optional('models', models.start, ModelError);
 const setOptions = optional('models', models.setOptions);
+const nextPiece = optional('models', models.nextPiece, ModelError);
 const startTask = optional('tasks', tasks.start);
+const waitAny = optional('tasks', tasks.waitAny);
 
 /** Passes the options of a prompt, which is then sent. @param {import('./models.js').RawPrompt} prompt */
 function afterOptions({ options, ...prompt }) {
@@ -89,12 +95,22 @@ function afterOptions({ options, ...prompt }) {
   return prompt;
 }
 
+/** What the engine takes for each kind of task, where that differs. @type {Record<string, (work: any) => any>} */
+const WORK_OUT = {
+  ask: messageOut,
+  fetch: requestOut,
+  'fetch-stream': requestOut,
+  complete: afterOptions,
+  'complete-stream': afterOptions,
+  sleep: dueOut,
+};
+
 /** @type {Record<string, string> | undefined} */
 let environment;
 
 /** @type {import('./host.js').Host} */
 const node = {
-  send: called(messaging.send),
+  send: called((message) => messaging.send(messageOut(message))),
   find: messaging.find,
   get: called(kv.get),
   set: called(kv.set),
@@ -105,34 +121,34 @@ const node = {
   // deployment.
   report: (exception) => getStderr().blockingWriteAndFlush(encode(`${exception}\n`)),
   environment: () => (environment ??= Object.fromEntries(getEnvironment())),
-  narrow: optional('authority', authority.narrow),
-  delegate: optional('authority', authority.delegate),
+  narrow: (limits) => narrow(limitsOut(limits)),
+  delegate: (receiver, limits) => delegate(receiver, limitsOut(limits)),
   actForSender: optional('authority', authority.actForSender),
-  ask: called(ask),
-  setTimer: called(timers.set),
+  ask: called((request) => messageIn(ask(messageOut(request)))),
+  setTimer: called((name, due, contentType, content) => timers.set(name, dueOut(due), contentType, content)),
   cancelTimer: called(timers.cancel),
-  listTimers: called(timers.listTimers),
+  listTimers: called((prefix, startAfter, limit) => timers.listTimers(prefix, startAfter, limit).map(timerIn)),
   subscribe: called(topics.subscribe),
   unsubscribe: called(topics.unsubscribe),
   external: {
-    fetch: optional('http', http.fetch, FetchError),
+    fetch: (request) => sendRequest(requestOut(request)),
     secret: called(secrets.get),
     placeholder: called(secrets.placeholder),
     listTools: called(tools.listTools),
     callTool: called(tools.call),
-    complete: (prompt) => complete(afterOptions(prompt)),
+    complete: (prompt) => completionIn(complete(afterOptions(prompt))),
     start: (prompt) => startStream(afterOptions(prompt)),
     embed: optional('models', models.embed, ModelError),
-    nextPiece: optional('models', models.nextPiece, ModelError),
+    nextPiece: (id) => eventIn(nextPiece(id)),
     close: optional('models', models.close),
     sendPart: optional('parts', parts.sendNow),
   },
   tasks: {
-    start(work) {
-      const isPrompt = work.tag === 'complete' || work.tag === 'complete-stream';
-      return startTask(isPrompt ? { tag: work.tag, val: afterOptions(work.val) } : work);
+    start: ({ tag, val }) => startTask({ tag, val: WORK_OUT[tag]?.(val) ?? val }),
+    waitAny(ids) {
+      const [id, event] = waitAny(ids);
+      return [id, eventIn(event)];
     },
-    waitAny: optional('tasks', tasks.waitAny),
     cancel: optional('tasks', tasks.cancel),
     promiseUrl: optional('tasks', tasks.promiseUrl),
     nowMs: Date.now,
@@ -163,10 +179,10 @@ const handler = {
     try {
       endBuild();
       const { loop } = (scope = newScope(node));
-      loop.start(() => react(agent, new Message(received)));
+      loop.start(() => react(agent, new Message(messageIn(received))));
       do runJobs();
       while (!loop.outcome && loop.advance());
-      return finish(scope);
+      return finish(scope).map(messageOut);
     } catch (exception) {
       if (exception instanceof ContractError) throw { tag: exception.tag, val: wellFormed(String(exception.message)) };
       // `finish` has reported it. If it left this function, the engine would add the lines of a panic of its own.

@@ -1,4 +1,5 @@
 // The imports of a compiled program as the engine offers them. An error is thrown as `Error` with the field `payload`.
+// Records have the types of the SDK; engine/integers.js converts their `u64`.
 
 declare module 'caxton:agent/log@0.1.0' {
   export function write(level: import('./host.js').Level, text: string): void;
@@ -43,7 +44,7 @@ declare module 'caxton:agent/tools@0.1.0' {
 }
 
 declare module 'wasi:random/random@0.2.12' {
-  export function getRandomBytes(length: number): Uint8Array;
+  export function getRandomBytes(length: bigint): Uint8Array;
 }
 
 declare module 'wasi:cli/environment@0.2.12' {

@@ -26,7 +26,7 @@ Math.random = () => {
   // The build has no node. Its numbers must not be kept, so it fills no buffer.
   if (!isReacting()) return randomOfBuild();
   if (used + 8 > buffer.byteLength) {
-    const bytes = getRandomBytes(BUFFER_BYTES);
+    const bytes = getRandomBytes(BigInt(BUFFER_BYTES));
     buffer = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
     used = 0;
   }
@@ -42,7 +42,7 @@ const crypto = {
     const bytes = new Uint8Array(array.buffer, array.byteOffset, array.byteLength);
     if (bytes.length > 65536) throw new RangeError(`at most 65536 random bytes at once, not ${bytes.length}`);
     if (!isReacting()) throw new Error('no message is being handled: a random number of the build would repeat');
-    bytes.set(getRandomBytes(bytes.length));
+    bytes.set(getRandomBytes(BigInt(bytes.length)));
     return array;
   },
   randomUUID() {
