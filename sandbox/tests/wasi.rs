@@ -411,6 +411,27 @@ async fn sleeping_program_is_ended_at_its_wall_limit() {
 }
 
 #[tokio::test]
+async fn attempt_that_catches_up_skips_only_the_sleeps_that_an_earlier_one_has_finished() {
+    const HOUR_NS: u64 = 3_600_000_000_000;
+    let sleep = format!("(call $block (call $after (i64.const {HOUR_NS}))) (i32.const 16)");
+    let program = program(&guest("", &sleep)).await;
+    for (ahead_ns, wall_ms) in [(HOUR_NS + 42, 10_000), (HOUR_NS / 2, 50), (0, 50)] {
+        let host = Arc::new(TestHost {
+            ahead_ns,
+            ..TestHost::default()
+        });
+        let limits = Arc::new(limits(&[("wall", wall_ms), ("cpu", 50)]));
+        let instance = program.start(limits, Arc::default(), host).await.unwrap();
+        let result = instance.deliver(message(b"hello")).await.result;
+        let has_slept = matches!(result, Err(Fault::OutOfTime { limit: "wall", .. }));
+        assert_eq!(
+            (result.is_ok(), has_slept),
+            (ahead_ns > HOUR_NS, ahead_ns < HOUR_NS)
+        );
+    }
+}
+
+#[tokio::test]
 async fn sleep_after_a_long_calculation_works_on_the_slow_lane() {
     // 5 ms of processor time move the reaction to the slow lane.
     let body = "(i64.store (i32.const 280) (call $now))

@@ -30,6 +30,8 @@ pub struct TestHost {
     pub admitted: Mutex<usize>,
     /// The answer to each wait for a task.
     pub event: OnceLock<ExternalEvent>,
+    /// The next reading of the monotonic clock in the journal.
+    pub ahead_ns: u64,
 }
 
 impl TestHost {
@@ -40,8 +42,12 @@ impl TestHost {
 }
 
 impl Host for TestHost {
-    fn time(&self, _: caxton_sandbox::ProgramClock, _: u64) -> u64 {
-        42
+    fn time(&self, clock: caxton_sandbox::ProgramClock, _: u64) -> u64 {
+        if clock == caxton_sandbox::ProgramClock::MonotonicAhead {
+            self.ahead_ns
+        } else {
+            42
+        }
     }
 
     fn log(&self, level: Level, text: String) {

@@ -13,9 +13,14 @@ use caxton_cluster_tests::{
     operator::{durable, until},
 };
 use caxton_testing::rounds;
+use rustix::process::Signal;
 use tokio::time::timeout;
 
-use super::{configure, contains, runs::site, server::Server};
+use super::{
+    configure, contains,
+    runs::{site, until_calls},
+    server::Server,
+};
 use crate::node::{
     binary,
     shell::{succeed, three_nodes},
@@ -247,29 +252,25 @@ async fn stream_resumes_through_every_node_and_continues_over_a_failover() -> Re
     Ok(())
 }
 
-/// Three nodes with the model `default`, and agents without a journal.
-async fn without_journal(agents: &[&str]) -> Result<(Home, Server, Vec<NodeProcess>)> {
+/// Three nodes with the model `default`, and the agent `job` without a journal.
+async fn without_journal() -> Result<(Home, Server, Vec<NodeProcess>)> {
     let (mut home, server) = (Home::new(binary())?, Server::start().await?);
     configure(&mut home, &server, "")?;
     let (nodes, url) = (Vec::from(three_nodes(&home)?), server.url());
-    let deploy = |name: &&str| {
-        format!(
-            "caxton agent deploy demo:script --name {name} --no-journal --right 'model default' && "
-        )
-    };
-    let deployments = String::from_iter(agents.iter().map(deploy));
     succeed(
         &home,
-        &format!(
-            "caxton model add default --provider openai --url {url} && {deployments} caxton cluster status --wait healthy"
-        ),
+        &format!("caxton model add default --provider openai --url {url}"),
+    )?;
+    succeed(
+        &home,
+        "caxton agent deploy demo:script --name job --no-journal --right 'model default' && caxton cluster status --wait healthy",
     )?;
     Ok((home, server, nodes))
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn attempt_without_a_journal_withdraws_the_parts_of_earlier_ones() -> Result<()> {
-    let (home, server, _nodes) = without_journal(&["job"]).await?;
+    let (home, server, _nodes) = without_journal().await?;
     let post = |script: &str| {
         let message = SendMessage {
             wait_ms: Some(600_000),
@@ -310,38 +311,23 @@ async fn attempt_without_a_journal_withdraws_the_parts_of_earlier_ones() -> Resu
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn stream_without_a_journal_starts_again_or_fails_at_a_failover() -> Result<()> {
-    // One of three nodes leads two of four agents. Each of the other nodes gets a client of one.
-    let agents = ["one", "two", "three", "four"];
-    let (home, server, mut nodes) = without_journal(&agents).await?;
-    let (mut contexts, mut led) = (vec!["dev", "node-2", "node-3"], [vec![], vec![], vec![]]);
-    for agent in agents {
-        let shown = succeed(&home, &format!("caxton agent show {agent} --jq .node"))?;
-        let leader = contexts.iter().position(|name| shown.contains(name));
-        led.get_mut(leader.unwrap_or(0))
-            .context("no node")?
-            .push(agent);
-    }
-    let most = led.into_iter().enumerate().max_by_key(|(_, led)| led.len());
-    let (leader, led) = most.context("no leader")?;
-    contexts.remove(leader);
-    let mut streams = Vec::new();
-    for (agent, context) in led.into_iter().zip(contexts) {
-        let request = post_to(agent, "part-now a\nmodel default please wait\npart-now b")?;
-        let mut stream = Stream::open(&home.client_of(Some(context))?, request, None).await?;
-        assert_eq!(stream.read(1).await?, "a");
-        streams.push(stream);
-    }
-    nodes.remove(leader).kill()?;
+async fn stream_without_a_journal_fails_if_it_has_missed_the_start_of_a_new_leader() -> Result<()> {
+    let (home, server, nodes) = without_journal().await?;
+    // The client's node leads nothing, and is paused while the agent moves between the other two.
+    succeed(&home, "caxton cluster drain node-3")?;
+    let leader = succeed(&home, "caxton agent show job --jq .node")?;
+    let request = post("part-now a\nmodel default please wait\npart-now b")?;
+    let mut stream = Stream::open(&home.client_of(Some("node-3"))?, request, None).await?;
+    assert_eq!(stream.read(1).await?, "a");
+    server.until_waiting(1).await?;
+    let paused = nodes.last().context("no node")?;
+    paused.signal(Signal::STOP)?;
+    succeed(&home, &format!("caxton cluster drain {}", leader.trim()))?;
+    until_calls(&server, 2).await?;
     server.release();
-    for mut stream in streams {
-        // The reset reaches a client of the new leader, and others only if their node has asked it in time.
-        match stream.rest().await {
-            Ok(text) => assert_eq!(text, "<0>ab"),
-            Err(error) => contains(&error.to_string(), "another node has taken over")?,
-        }
-    }
-    Ok(())
+    paused.signal(Signal::CONT)?;
+    let error = stream.rest().await.unwrap_err();
+    contains(&error.to_string(), "another node has taken over")
 }
 
 /// Such a run has no record until its end is committed, which is about when the next request arrives.

@@ -320,3 +320,18 @@ fn unordered_journal_finds_calls_by_their_requests() {
     assert_eq!(run.call("b", "made"), "second");
     assert_eq!(run.start("e", "made"), (failed + 1, "made".to_owned()));
 }
+
+#[test]
+fn next_reading_is_shown_only_while_an_attempt_catches_up() {
+    let mut run = Attempts::new();
+    let next = |run: &Attempts| run.core.next_reading(Source::WallClock).cloned();
+    run.clock(1);
+    run.clock(9);
+    assert_eq!(next(&run), None);
+    run.start("a", "ok");
+    run.crash();
+    assert_eq!(run.clock(20), 1);
+    assert_eq!(next(&run), Some(Bytes(vec![9])));
+    assert_eq!(run.clock(21), 9);
+    assert_eq!(next(&run), None);
+}
