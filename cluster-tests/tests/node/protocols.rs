@@ -1,6 +1,6 @@
 //! Cards, and what the translations of other protocols share with the REST API. `.ci/clients` has their official clients.
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use caxton_api::paths::{self, fill};
 use caxton_cli::client::Request;
 use serde_json::{Value, json};
@@ -194,6 +194,30 @@ async fn every_error_of_openais_paths_has_the_message_that_its_clients_show() ->
             "{body}"
         );
         assert_eq!(body["status"], status);
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn streamed_message_of_an_agent_without_a_journal_has_its_parts_once() -> Result<()> {
+    let (home, _node, _admin) = configured("")?;
+    succeed(
+        &home,
+        "caxton agent deploy demo:script --name plain --no-journal --description Runs",
+    )?;
+    for (script, expected) in [
+        ("part-now a\npart b", json!(["a", "b", ""])),
+        ("part-now a\nsay c", json!(["a", "c"])),
+        ("part-now a\nsay ab", json!(["ab"])),
+    ] {
+        let params = json!({ "message": { "messageId": script, "parts": [{ "text": script }] } });
+        let rpc = json!({ "jsonrpc": "2.0", "id": 1, "method": "SendStreamingMessage", "params": params });
+        let request = Request::new("POST".parse()?, fill(paths::A2A, &["default", "plain"]));
+        let mut events = home.client()?.stream(request.json(&rpc)?).await?;
+        let only: Value = serde_json::from_str(&events.next().await?.context("no event")?.data)?;
+        let parts = only["result"]["message"]["parts"].as_array().into_iter();
+        let texts = Value::from_iter(parts.flatten().map(|part| part["text"].clone()));
+        assert_eq!(texts, expected, "{only}");
     }
     Ok(())
 }

@@ -8,7 +8,10 @@ mod updates;
 use std::time::Duration;
 
 use axum::response::Response;
-use caxton_api::types::{Card, Run, SendMessage, Sent};
+use caxton_api::{
+    codes,
+    types::{Card, Message, Run, SendMessage, Sent},
+};
 use caxton_capabilities::{Digest, hex::hex};
 use futures_util::{StreamExt as _, stream};
 use serde_json::{Value, json};
@@ -17,6 +20,7 @@ use tokio::time::sleep;
 use super::{
     Request,
     client::{Client, success},
+    events::{Event, Events},
     jsonrpc::{self, Call, Error},
     response::{self, Refusal},
     waiting::Form,
@@ -33,6 +37,9 @@ const VERSION_NOT_SUPPORTED: i32 = -32009;
 /// How long `CancelTask` waits for the end of a run, which may compensate first: 5 s.
 const CANCEL_CHECKS_MAX: usize = 25;
 const CANCEL_PAUSE: Duration = Duration::from_millis(200);
+
+/// The parts of one answer without a journal, as JSON: as many as a run may have.
+const COLLECTED_BYTES_MAX: usize = 16 << 20;
 
 pub(super) async fn call(request: Request) -> Response {
     let call = match Call::parse(&request.body) {
@@ -142,13 +149,7 @@ impl Agent {
         let message = self.message_of(params)?;
         let to = message.to.clone();
         if !self.card.has_journal {
-            let run = run_of(to, self.client.ask(message).await?);
-            return Ok(match success(run.result.clone()) {
-                Ok(reply) => {
-                    json!({ "message": documents::message(&run, &documents::part(&reply)) })
-                }
-                Err(_) => json!({ "task": documents::task(&run) }),
-            });
+            return Ok(answer(&run_of(to, self.client.ask(message).await?), &[]));
         }
         let mut run = run_of(to.clone(), self.client.send(message.clone()).await?);
         if !is_true(params, "/configuration/returnImmediately") {
@@ -163,11 +164,13 @@ impl Agent {
     }
 
     async fn stream(self, id: &Value, params: &Value) -> Result<Response, Error> {
+        let message = self.message_of(params)?;
         if !self.card.has_journal {
-            let only = event(&jsonrpc::result(id, &self.send(params).await?));
+            let to = message.to.clone();
+            let (parts, sent) = collected(self.client.stream(message).await?).await?;
+            let only = event(&jsonrpc::result(id, &answer(&run_of(to, sent), &parts)));
             return Ok(response::events(stream::iter([only]).boxed()));
         }
-        let message = self.message_of(params)?;
         // The first event needs the id of the run. Its parts are stored, so none is lost before the second request.
         let run = run_of(message.to.clone(), self.client.send(message.clone()).await?);
         let client = self.client.clone();
@@ -238,6 +241,38 @@ impl Agent {
         }
         Ok(run)
     }
+}
+
+/// The valid parts of a stream, and its result. A2A streams only tasks, and a message without a journal is none.
+async fn collected(mut events: Events) -> Result<(Vec<Message>, Sent), Refusal> {
+    let (mut parts, mut bytes) = (Vec::new(), 0);
+    loop {
+        match events.next().await? {
+            Event::Part(part) => {
+                bytes += documents::part(&part).to_string().len();
+                if bytes > COLLECTED_BYTES_MAX {
+                    let reason = "the parts of this answer are too large for one message: deploy the agent with a journal";
+                    return Err(Refusal::new(codes::TOO_LARGE, reason));
+                }
+                parts.push(*part);
+            }
+            Event::Reset(keep) => parts.truncate(keep),
+            Event::Result(sent) => return Ok((parts, *sent)),
+        }
+    }
+}
+
+/// The answer of an agent without a journal: its `parts` and its reply, or only a reply that repeats them.
+fn answer(run: &Run, parts: &[Message]) -> Value {
+    let Ok(reply) = success(run.result.clone()) else {
+        return json!({ "task": documents::task(run) });
+    };
+    let text: Option<String> = parts.iter().map(|part| part.content.as_deref()).collect();
+    let is_repeated =
+        (text.zip(reply.content.as_ref())).is_some_and(|(text, reply)| reply.starts_with(&text));
+    let earlier = if is_repeated { &[] } else { parts };
+    let all = Vec::from_iter(earlier.iter().chain([&reply]).map(documents::part));
+    json!({ "message": documents::message(run, &all) })
 }
 
 /// What an accepted message shows of its run.

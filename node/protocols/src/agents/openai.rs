@@ -138,7 +138,7 @@ async fn receiver(request: &Request, body: &Value) -> Result<String, Refusal> {
         (Ok(_), None) => Err(Refusal::new(
             codes::BAD_REQUEST,
             format!(
-                "agent `{tenant}/{agent}` keeps a state for each user: give the user's id in `user`, or use the model `{tenant}/{agent}/ID`"
+                "agent `{tenant}/{agent}` keeps a state for each user: give the user's id as a text in `user`, or use the model `{tenant}/{agent}/ID`"
             ),
         )),
         (Err(refusal), _) => Err(refusal),

@@ -53,9 +53,9 @@ pub(super) fn context(run: &Run) -> &str {
 }
 
 /// The agent's message at the end of a run.
-pub(super) fn message(run: &Run, part: &Value) -> Value {
+pub(super) fn message(run: &Run, parts: &[Value]) -> Value {
     let id = run.result.as_ref().map_or(&run.id, |reply| &reply.id);
-    json!({ "messageId": id, "contextId": context(run), "role": "ROLE_AGENT", "parts": [part] })
+    json!({ "messageId": id, "contextId": context(run), "role": "ROLE_AGENT", "parts": parts })
 }
 
 pub(super) fn status(run: &Run) -> Value {
@@ -75,7 +75,7 @@ pub(super) fn status(run: &Run) -> Value {
         .map(|refusal| refusal.message)
         .or_else(|| run.fault.clone());
     let reason =
-        reason.map(|reason| json!({ "message": message(run, &json!({ "text": reason })) }));
+        reason.map(|reason| json!({ "message": message(run, &[json!({ "text": reason })]) }));
     let time = run.ended_at.as_ref().map(|at| json!({ "timestamp": at }));
     with(
         with(json!({ "state": state }), reason.unwrap_or_default()),
