@@ -20,20 +20,43 @@ export class DatabaseError extends Failed {
 /** Whether JSON would turn it into `null` or `{}`. @param {unknown} value @param {boolean} isInList */
 function isLost(value, isInList) {
   if (value === undefined) return isInList;
+  if (typeof value === 'number') return !Number.isFinite(value);
   if (value instanceof Date) return Number.isNaN(value.getTime());
   if (ArrayBuffer.isView(value)) return !(value instanceof Uint8Array);
   if (typeof value === 'function' || typeof value === 'symbol') return true;
   return [Map, Set, ArrayBuffer, RegExp, Promise, Error].some((kind) => value instanceof kind);
 }
 
-/** Refuses what JSON would lose, and gives a text to what it has no form for. @this {any} @param {string} name @param {unknown} value */
+/**
+ * All digits of an integer beyond 2⁵³, which JSON would print with zeros at its end. From 10²¹ on it prints an exponent, as for a float.
+ * @param {unknown} value
+ */
+function digitsOf(value) {
+  const isLarge = typeof value === 'number' && Math.abs(value) >= 2 ** 53 && Math.abs(value) < 1e21;
+  return isLarge || typeof value === 'bigint' ? String(BigInt(value)) : undefined;
+}
+
+/** A whole parameter or word, of which the server reads the text. In a list or an object a text would not be a number. @param {unknown} value */
+const whole = (value) => digitsOf(value) ?? (typeof value === 'number' && !Number.isFinite(value) ? String(value) : value);
+
+/** @param {unknown} value */
+function word(value) {
+  if (typeof value === 'object' && !(value instanceof Uint8Array || value instanceof Date)) {
+    throw new TypeError('a word of Redis is a text, a number or bytes: pass other values as JSON.stringify(value)');
+  }
+  return encoded(whole(value));
+}
+
+/** Refuses what JSON would lose, and writes what it has no form for. @this {any} @param {string} name @param {unknown} value */
 function asParameter(name, value) {
   // `value` is what `toJSON` has made of it.
   const given = this[name];
   if (isLost(given instanceof Date ? given : value, Array.isArray(this))) {
-    throw new TypeError(`a parameter cannot be ${Object.prototype.toString.call(given)}: pass a plain value`);
+    const kind = typeof given === 'number' ? `${given} inside a list or object` : Object.prototype.toString.call(given);
+    throw new TypeError(`a parameter cannot be ${kind}: pass a plain value or a text`);
   }
-  if (typeof value === 'bigint' || (typeof value === 'number' && !Number.isFinite(value))) return String(value);
+  const digits = digitsOf(value);
+  if (digits) return /** @type {any} */ (JSON).rawJSON(digits);
   if (!(value instanceof Uint8Array)) return value;
   return `\\x${Array.from(value, (byte) => byte.toString(16).padStart(2, '0')).join('')}`;
 }
@@ -67,7 +90,7 @@ export function decoded(value) {
 function sent(statement) {
   const { sql, parameters = [], expectRows } = withOnly(['sql', 'parameters', 'expectRows'], statement, 'field');
   if (parameters.includes(/** @type {any} */ (undefined))) throw new TypeError('a parameter is undefined: pass null');
-  return { sql, parameters, expect_rows: expectRows };
+  return { sql, parameters: parameters.map(whole), expect_rows: expectRows };
 }
 
 export class Database {
@@ -88,7 +111,8 @@ export class Database {
 
   /** @param {string} statement @param {object} [values] @returns {any} */
   call(statement, values = {}) {
-    const { isError, structured, text } = callTool(`${this.name}/${statement}`, JSON.stringify(values, asParameter));
+    const named = Object.fromEntries(Object.entries(values).map(([name, value]) => [name, whole(value)]));
+    const { isError, structured, text } = callTool(`${this.name}/${statement}`, JSON.stringify(named, asParameter));
     if (isError) throw new DatabaseError(/** @type {any} */ (structured).code, text);
     return structured;
   }
@@ -100,6 +124,6 @@ export class Database {
 
   /** @param {Word[][]} commands */
   commands(...commands) {
-    return decoded(this.call('redis', { commands: encoded(commands) }).results);
+    return decoded(this.call('redis', { commands: commands.map((words) => words.map(word)) }).results);
   }
 }

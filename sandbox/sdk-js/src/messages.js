@@ -204,6 +204,7 @@ export function subConversation(parent, part) {
  * @param {number} duration
  */
 export function milliseconds(duration) {
+  if (typeof duration !== 'number') throw new TypeError(`expected a duration in milliseconds, not ${nameOf(duration)}`);
   if (!(duration >= 0)) throw new RangeError(`expected a duration in milliseconds, not ${duration}`);
   return Math.min(Math.ceil(duration), Number.MAX_SAFE_INTEGER);
 }

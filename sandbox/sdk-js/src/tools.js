@@ -41,7 +41,11 @@ const digitsOf = (number) => number.replace(/e.*|\D/gi, '').replace(/^0+|0+$/g, 
 /** Whether a number of JavaScript has all digits of this one. @param {string} token */
 function isExact(token) {
   const number = Number(token);
-  return /^-?\d+$/.test(token) ? Number.isSafeInteger(number) : digitsOf(token) === digitsOf(String(number));
+  if (/^-?\d+$/.test(token)) return Number.isSafeInteger(number);
+  const digits = digitsOf(token);
+  // PostgreSQL prints some large floats with one digit more than JavaScript does.
+  const isFloat = /e/i.test(token) && digits.length > 0 && digits.length <= 17;
+  return digits === digitsOf(String(number)) || (isFloat && digits === digitsOf(number.toPrecision(digits.length)));
 }
 
 /** As `JSON.parse`, but a number that would be rounded becomes its text. @param {string} json */

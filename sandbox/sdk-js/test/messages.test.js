@@ -41,6 +41,9 @@ test('timeout is at most a year, and wrong words are reported', () => {
   const year = 365 * 24 * 60 * 60 * 1000;
   assert.equal(new Outgoing('request', 'billing', '', { replyWithin: 3 * year }).replyBy, year);
   assert.throws(() => new Outgoing('request', 'billing', '', { replyWithin: -1 }), /duration/);
+  for (const replyWithin of /** @type {any[]} */ ([new Date(), null, '5'])) {
+    assert.throws(() => new Outgoing('request', 'billing', '', { replyWithin }), TypeError);
+  }
   const wrong = /** @type {any} */ (message());
   assert.throws(() => wrong.reply('infrom'), /unknown performative `infrom`/);
   assert.throws(() => wrong.reply('inform', { price: 3 }), /JSON\.stringify/);

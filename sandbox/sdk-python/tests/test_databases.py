@@ -56,3 +56,14 @@ def test_words_and_replies_of_redis_can_be_bytes() -> None:
     node = Node()
     node.on_redis("shop", lambda words: words[1:])
     assert in_reaction(node, lambda: shop.command("ECHO", b"\xff", 7, "é")) == [b"\xff", 7, "é"]
+
+
+def test_float_is_a_number_with_the_digits_that_postgresql_prints() -> None:
+    result = result_of('{"structuredContent": [9.655930250832659e+16, 1.0000000000000001e+16, 0.10000000000000001]}')
+    assert result.structured == [96559302508326592.0, "1.0000000000000001e+16", "0.10000000000000001"]
+
+
+def test_value_that_would_become_another_one_is_refused() -> None:
+    for inside in [[float("nan")], {"a": float("inf")}]:
+        pytest.raises(TypeError, shop.query, "SELECT", inside)
+    pytest.raises(TypeError, shop.command, "SET", "key", {"base64": "aGk="})

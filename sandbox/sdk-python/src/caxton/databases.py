@@ -60,14 +60,14 @@ class Database:
     def transaction(self, *statements: Statement) -> list[QueryResult]:
         """Runs the statements in this order, and commits all or none."""
         sent = [
-            {"sql": one.sql, "parameters": _parameter(one.parameters), "expect_rows": one.expect_rows}
+            {"sql": one.sql, "parameters": list(map(_whole, one.parameters)), "expect_rows": one.expect_rows}
             for one in statements
         ]
         return [QueryResult(**result) for result in self._call("sql", {"statements": sent})["results"]]
 
     def call(self, statement: str, /, **arguments: object) -> QueryResult:
         """Runs a named statement. The right `database NAME/STATEMENT` is enough."""
-        return QueryResult(**self._call(statement, _parameter(arguments)))
+        return QueryResult(**self._call(statement, {name: _whole(value) for name, value in arguments.items()}))
 
     def command(self, *words: Word) -> Any:
         """Sends a command to Redis. A value in the reply is `bytes` if it is not UTF-8."""
@@ -75,7 +75,7 @@ class Database:
 
     def commands(self, *commands: Sequence[Word]) -> list[Any]:
         """Sends commands that no other client interrupts. The first error ends them."""
-        sent = [[encoded(word) for word in words] for words in commands]
+        sent = [[_word(word) for word in words] for words in commands]
         return [decoded(reply) for reply in self._call("redis", {"commands": sent})["results"]]
 
     def _call(self, operation: str, arguments: Mapping[str, Any]) -> Any:
@@ -83,6 +83,17 @@ class Database:
         if result.is_error:
             raise DatabaseError(result.structured["code"], result.text)
         return result.structured
+
+
+def _whole(value: object) -> Any:
+    """A parameter, of which the server reads the text. Inside a list or mapping a text would not be a number."""
+    return str(value) if isinstance(value, float) and not math.isfinite(value) else _parameter(value)
+
+
+def _word(value: object) -> Any:
+    if isinstance(value, Mapping):
+        raise TypeError("a word of Redis is a text, a number or bytes: pass a mapping as json.dumps(value)")
+    return encoded(value)
 
 
 def _parameter(value: object) -> Any:
@@ -93,8 +104,7 @@ def _parameter(value: object) -> Any:
     if isinstance(value, Mapping):
         return {name: _parameter(member) for name, member in value.items()}
     if isinstance(value, float) and not math.isfinite(value):
-        # JSON has no such numbers.
-        return str(value)
+        raise TypeError(f"a parameter cannot be {value} inside a list or mapping: pass a text")
     if value is None or isinstance(value, (str, int, float)):
         return value
     # By name, so that a program need not contain these modules.

@@ -62,7 +62,11 @@ def _digits(number: str) -> str:
 def _exactly(number: str) -> float | str:
     """A number that a float would round stays a text."""
     value = float(number)
-    return value if len(number) < 16 or _digits(repr(value)) == _digits(number) else number
+    if len(number) < 16 or _digits(repr(value)) == (digits := _digits(number)):
+        return value
+    # PostgreSQL prints some large floats with one digit more than Python does.
+    is_float = "e" in number.lower() and 0 < len(digits) <= 17
+    return value if is_float and _digits(f"{value:.{len(digits) - 1}e}") == digits else number
 
 
 def result_of(text: str) -> ToolResult:
