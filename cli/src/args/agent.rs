@@ -183,7 +183,7 @@ pub enum KvCommand {
         /// The key
         key: String,
     },
-    /// Set a key; a reaction that is running can overwrite it
+    /// Set a key, after the reaction that is running
     Set(SetKey),
     /// List keys with the sizes of their values
     List {

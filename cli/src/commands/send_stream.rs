@@ -22,6 +22,8 @@ use crate::{
 
 /// Printed parts that are kept for resets and for the comparison with the reply. Neither a reply nor the parts of a run are longer.
 const PRINTED_BYTES_MAX: usize = 64 << 20;
+/// The usual advice, to run the command again, would send a second message.
+const LAGGED: &str = "the agent continues with this message; give it a journal, which stores the parts for slow readers";
 const RECONNECT_PAUSE: Duration = Duration::from_millis(250);
 
 /// The text of the valid parts, and the text on standard output. They differ after a reset: printed text cannot be removed.
@@ -117,7 +119,10 @@ impl Reply<'_> {
         let mut events = client.stream(request).await?;
         while let Some(event) = events.next().await? {
             // The lost parts are not stored, so the stream cannot resume.
-            event.refuse_lagged().inspect_err(|_| self.last_id = None)?;
+            if let Err(error) = event.refuse_lagged() {
+                self.last_id = None;
+                return Err(error.fix(LAGGED));
+            }
             // An unknown event of a newer node has none of the fields.
             let ReplyEvent {
                 part,
