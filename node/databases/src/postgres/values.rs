@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, fmt::Write as _};
 
+use serde::de::IgnoredAny;
 use serde_json::{Value, value::RawValue};
 
 use super::connection::Rows;
@@ -102,7 +103,7 @@ fn push_value(json: &mut String, type_id: u32, value: Option<&[u8]>) {
         return json.push_str("null");
     };
     // SECURITY: only valid JSON is copied, whatever the server sends.
-    let is_json = || serde_json::from_str::<&RawValue>(&text).is_ok();
+    let is_json = || serde_json::from_str::<IgnoredAny>(&text).is_ok();
     // The ids of the built-in types are fixed in `pg_type.dat`.
     let is_copied = match type_id {
         16 => return json.push_str(if text == "t" { "true" } else { "false" }),
@@ -202,11 +203,14 @@ mod tests {
 
     #[test]
     fn value_that_is_not_of_its_type_stays_text() {
+        /// A `RawValue` refuses this name.
+        const SPECIAL: &str = r#"{"$serde_json::private::RawValue": "5"}"#;
         for (type_id, value, expected) in [
             (20, "9007199254740991", "9007199254740991"),
             (20, "-9007199254740992", r#""-9007199254740992""#),
             (23, "+1", r#""+1""#),
             (701, "NaN", r#""NaN""#),
+            (114, SPECIAL, SPECIAL),
             (114, r#"1},"isError":true"#, r#""1},\"isError\":true""#),
         ] {
             let mut json = String::new();
