@@ -181,9 +181,11 @@ impl State {
 
     /// Whether the program has exceeded a time limit. Called each millisecond while it runs.
     pub(crate) fn must_end(&mut self) -> bool {
-        let (limit, max) = if self.clock.in_poll() >= self.limits.cpu {
+        // One reading for both limits: if they are equal, a later one could blame `wall` for a program that has only computed.
+        let cpu = self.clock.in_poll();
+        let (limit, max) = if cpu >= self.limits.cpu {
             ("cpu", self.limits.cpu)
-        } else if self.wall_left().is_zero() || clock::now() >= self.deadline {
+        } else if cpu + self.slept >= self.limits.wall || clock::now() >= self.deadline {
             ("wall", self.limits.wall)
         } else {
             return false;
