@@ -15,7 +15,7 @@ pub enum ConsoleCommand {
         after_help = "The session has the rights of your credential. BROWSER names the browser; without a display, the link is only printed."
     )]
     Open(OpenConsole),
-    /// Print the root certificate that a browser must trust, as PEM
+    /// Print the root certificates that browsers and other clients must trust, as PEM
     #[command(
         after_help = "A browser that trusts it accepts the cluster's CA for any site: use a profile of its own, or give the nodes a certificate of your own CA (api.tls)."
     )]

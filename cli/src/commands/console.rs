@@ -60,14 +60,14 @@ pub(super) async fn open(app: &App, args: OpenConsole) -> Result<Exit, CliError>
 pub(super) async fn certificate(app: &App) -> Result<Exit, CliError> {
     let roots: TrustedRoots = app.client()?.call(Request::get(paths::TRUST)).await?;
     let all = CertificateDer::pem_slice_iter(roots.pem.as_bytes()).flatten();
-    let classical =
-        Vec::from_iter(all.filter(|root| {
-            CertificateSummary::parse(root).is_ok_and(|root| !root.is_post_quantum)
-        }));
+    let (mut classical, post_quantum): (Vec<_>, Vec<_>) = all
+        .partition(|root| CertificateSummary::parse(root).is_ok_and(|root| !root.is_post_quantum));
     if classical.is_empty() {
         app.terminal
             .hint("  the node names no root for browsers: its certificate is from `api.tls`");
     }
+    // A client that offers ML-DSA, such as Node.js 26, gets the chain of the mesh root. Browsers import the first root of a file.
+    classical.extend(post_quantum);
     app.terminal.write(&pem::encode_certificates(&classical))?;
     Ok(Exit::Ok)
 }
