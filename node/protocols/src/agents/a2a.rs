@@ -243,7 +243,7 @@ impl Agent {
     }
 }
 
-/// The valid parts of a stream, and its result. A2A streams only tasks, and a message without a journal is none.
+/// The valid parts of a stream, and its result. A2A streams only tasks, and an agent without a journal has no tasks.
 async fn collected(mut events: Events) -> Result<(Vec<Message>, Sent), Refusal> {
     let (mut parts, mut bytes) = (Vec::new(), 0);
     loop {
