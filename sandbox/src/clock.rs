@@ -24,6 +24,9 @@ pub(crate) fn wall() -> SystemTime {
     SystemTime::now()
 }
 
+/// The first poll ends at the first interruption. What it takes beyond this may be time in which its thread waited for a core.
+const FIRST_POLL_NANOS: u64 = 1_000_000;
+
 /// Processor time of the running reaction. Written by the thread that polls it, and read by the same thread
 /// in the program's epoch callback; the atomics only satisfy `Sync`.
 #[derive(Debug)]
@@ -34,6 +37,8 @@ pub(crate) struct PollClock {
     /// Whether the first poll is still to come: it began with the reaction.
     is_new: AtomicBool,
     slow: AtomicBool,
+    /// The length of the first poll, once the thread's clock is used.
+    first: AtomicU64,
     /// When the current wait for a reply began; 0 if there is none.
     wait_from: AtomicU64,
     /// The length of the waits that have ended.
@@ -48,6 +53,7 @@ impl PollClock {
             poll_from: AtomicU64::new(0),
             is_new: AtomicBool::new(false),
             slow: AtomicBool::new(false),
+            first: AtomicU64::new(0),
             wait_from: AtomicU64::new(0),
             waited: AtomicU64::new(0),
         }
@@ -93,7 +99,9 @@ impl PollClock {
 
     /// Switches to the thread's processor clock. Must not be called within a poll.
     pub(crate) fn use_thread_clock(&self) {
-        self.slow.store(true, Relaxed);
+        if !self.slow.swap(true, Relaxed) {
+            self.first.store(self.spent.load(Relaxed), Relaxed);
+        }
     }
 
     pub(crate) fn poll_begins(&self) {
@@ -112,8 +120,20 @@ impl PollClock {
     }
 
     /// The reaction's processor time so far, within a poll.
+    #[cfg(test)]
     pub(crate) fn in_poll(&self) -> Duration {
         Duration::from_nanos(self.nanos())
+    }
+
+    /// The processor time that counts against the reaction's limits so far, within a poll. A busy machine does not add to it.
+    pub(crate) fn charged(&self) -> Duration {
+        let all = self.nanos();
+        let first = if self.slow.load(Relaxed) {
+            self.first.load(Relaxed)
+        } else {
+            all
+        };
+        Duration::from_nanos(all - first.saturating_sub(FIRST_POLL_NANOS))
     }
 
     /// Processor time of all polls that have ended.
@@ -139,5 +159,34 @@ impl PollClock {
     fn since_origin(&self, now: Instant) -> u64 {
         let since = now.saturating_duration_since(self.origin);
         u64::try_from(since.as_nanos()).unwrap_or(u64::MAX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn first_poll_that_has_waited_for_a_core_is_charged_one_interruption() {
+        let wait = Duration::from_secs(10);
+        let clock = PollClock {
+            origin: now().checked_sub(wait).unwrap(),
+            ..PollClock::new()
+        };
+        clock.reset(clock.origin);
+        clock.poll_begins();
+        assert_eq!(clock.charged(), Duration::from_millis(1));
+        assert!(clock.poll_ends() >= wait);
+
+        for _ in 0..2 {
+            clock.use_thread_clock();
+            clock.poll_begins();
+            let begun = clock.in_poll();
+            while clock.in_poll() < begun + Duration::from_millis(2) {}
+            clock.poll_ends();
+        }
+        clock.poll_begins();
+        let charged = clock.charged();
+        assert!((Duration::from_millis(5)..wait).contains(&charged));
     }
 }

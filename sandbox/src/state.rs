@@ -176,13 +176,13 @@ impl State {
     pub(crate) fn wall_left(&self) -> Duration {
         self.limits
             .wall
-            .saturating_sub(self.clock.in_poll() + self.slept)
+            .saturating_sub(self.clock.charged() + self.slept)
     }
 
     /// Whether the program has exceeded a time limit. Called each millisecond while it runs.
     pub(crate) fn must_end(&mut self) -> bool {
         // One reading for both limits: if they are equal, a later one could blame `wall` for a program that has only computed.
-        let cpu = self.clock.in_poll();
+        let cpu = self.clock.charged();
         let (limit, max) = if cpu >= self.limits.cpu {
             ("cpu", self.limits.cpu)
         } else if cpu + self.slept >= self.limits.wall || clock::now() >= self.deadline {
