@@ -22,6 +22,8 @@ tests:
       - {series: 'caxton_partitions_without_leader{job="bad",instance="b"}', values: 2x90}
       - {series: 'caxton_check{job="bad",instance="b",check="store"}', values: 2x90}
       - {series: 'caxton_check{job="bad",instance="b",check="disk"}', values: 1x90}
+      - {series: 'caxton_broken_invariants_total{job="good",instance="a"}', values: 0x90}
+      - {series: 'caxton_broken_invariants_total{job="bad",instance="b"}', values: 0x89 1}
       - {series: 'caxton_disk_free_bytes{job="bad",instance="b"}', values: 200-1x90}
       - {series: 'caxton_disk_size_bytes{job="bad",instance="b"}', values: 1000x90}
       - {series: 'caxton_backup_age_seconds{job="bad",instance="b"}', values: 0+60x90}
@@ -50,4 +52,4 @@ tests:
     promql_expr_test:
       - expr: count by (job) (ALERTS{alertstate="firing"})
         eval_time: 90m
-        exp_samples: [{labels: '{job="bad"}', value: 24}, {labels: '{job="caxton-new"}', value: 1}]
+        exp_samples: [{labels: '{job="bad"}', value: 25}, {labels: '{job="caxton-new"}', value: 1}]

@@ -4,6 +4,7 @@
 
 pub mod agent;
 pub mod auth;
+pub mod blocking;
 pub mod ca;
 pub mod canary;
 pub mod conversation;

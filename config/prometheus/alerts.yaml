@@ -30,6 +30,12 @@ groups:
         annotations:
           summary: "Check {{ $labels.check }} fails on {{ $labels.instance }}"
           command: caxton doctor
+      - alert: CaxtonInvariantBroken
+        expr: caxton_broken_invariants_total > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "An assertion of the store has failed on {{ $labels.instance }}: please report the error in its log"
+          command: caxton doctor
       - alert: CaxtonCheckWarns
         expr: caxton_check == 1
         for: 10m

@@ -40,11 +40,11 @@ mod naming;
 mod node;
 mod open_store;
 mod ownership;
+mod partition_runtime;
 mod parts;
 mod ready;
 pub mod recovery;
 mod reload;
-mod remote;
 mod signals;
 #[cfg(test)]
 mod tests;

@@ -19,10 +19,10 @@ use caxton_access::{
 };
 use caxton_actors::{
     agent::RetryPolicy,
-    gateway::AdmissionLimits,
+    gateway::{AdmissionLimits, QUEUE_MAX},
     ports::unix_ms,
     supervision::Intensity,
-    tree::{Tree, TreeParts},
+    tree::TreeParts,
 };
 use caxton_audit::EventType;
 use caxton_audit_service::{Audit, StartAuditError, observer, runs::RunEvents};
@@ -33,6 +33,7 @@ use caxton_cluster::{
     context::MemberContext,
     drain::Drain,
     import::{can_sign, open_control},
+    lanes::Lanes,
     start::{Cluster, ClusterParts},
 };
 use caxton_config::{Config, Mode, Secret, live::Settings};
@@ -46,7 +47,10 @@ use caxton_http::{
 };
 use caxton_metadata::{ControlParts, ControlState, control_folder};
 use caxton_mirror::{Mirror, Servers, Source};
-use caxton_partitions::{Partitions, PartitionsParts};
+use caxton_partitions::{
+    Folder,
+    assembly::{Assembly, AssemblyParts, MemberParts, assemble},
+};
 use caxton_runtime::{
     external::{External, ExternalParts},
     garbage,
@@ -65,12 +69,12 @@ use crate::{
     gateway,
     naming::named,
     open_store::open_store,
+    partition_runtime::PartitionRuntime,
     parts::{
         StartNodeError, access_error, agents_max, compiler, data_folder, engine, guard_upgrade,
         history, identity, listen, mesh_socket, prepare_clock, store_options, workers,
     },
     ready::{Ready, ready},
-    remote::Remote,
 };
 
 /// How long a stop waits to commit what agents have used of their budgets.
@@ -279,12 +283,31 @@ impl Node {
                 &config, &folder, &store, &control, &kept, &traces, &logs,
             )?)
         };
-        let remote = cluster
-            .as_ref()
-            .map(|cluster| Remote::new(&config.node.name, cluster, &control, &issuer));
-        let parts = TreeParts {
+        let member = cluster.as_ref().map(|cluster| {
+            let (lanes, options) = (Lanes::new(&cluster.mesh), store_options(&config));
+            tasks.spawn(Arc::clone(&lanes).follow(stop.clone()));
+            MemberParts {
+                own: config.node.name.clone(),
+                labels: config.node.labels.0.clone(),
+                options,
+                program_bytes_max: config.api.program_bytes_max,
+                control: Arc::clone(&control),
+                state: cluster.state(),
+                gateways: lanes,
+                drain: Arc::clone(&drain),
+                environment: Arc::clone(&environment),
+                issuer: Arc::clone(&issuer),
+                store: Arc::clone(&store),
+                disk: Arc::new(Folder::new(&folder, options, store.meter())),
+                runtime: Arc::new(PartitionRuntime {
+                    wasm: Arc::clone(&wasm),
+                    external: Arc::clone(&external),
+                }),
+            }
+        });
+        let tree = TreeParts {
             trust: access.trust(),
-            authority: issuer.clone(),
+            authority: issuer,
             ledger: store.ledger(),
             certificates: identity.clone(),
             ids: environment.clone(),
@@ -298,6 +321,7 @@ impl Node {
             admission: AdmissionLimits {
                 message_bytes_max: config.messages.bytes_max,
                 mailbox_max: config.messages.mailbox_max,
+                queue_max: QUEUE_MAX,
                 tenant_bytes_max: config.messages.tenant_in_flight_bytes_max,
                 // Calls can double that, and an instance of JavaScript takes the room of two or three others.
                 entity_instances_max: (agents_max / 8).max(2),
@@ -316,16 +340,20 @@ impl Node {
             seed: u64::from_le_bytes(environment.bytes()),
             grace: config.shutdown_grace,
         };
+        let parts = AssemblyParts {
+            tree,
+            trust: access.clone(),
+            member,
+            tasks: tasks.clone(),
+            stop: stop.clone(),
+        };
         let mut devices = None;
-        let tree = Tree::start(parts, |gateway| {
+        let Assembly { tree, partitions } = assemble(parts, |gateway| {
             gateway.observe_runs(RunEvents(Arc::clone(&audit)));
             let limits = Arc::clone(&wasm);
             gateway.limit_receivers(move |version| {
                 (!version.is_remote()).then(|| limits.message_bytes(&version.limits))
             });
-            if let Some(remote) = &remote {
-                remote.connect(gateway);
-            }
             devices = cluster.as_ref().map(|cluster| {
                 Devices::new(DevicesParts {
                     own: config.node.name.clone(),
@@ -358,42 +386,10 @@ impl Node {
             })
         })
         .await?;
-
-        access.attach(&tree);
-        // Clients are served only after this: agents that are not loaded yet do not exist for them.
-        tree.loaded().await.map_err(StartNodeError::Load)?;
-
-        let partitions = cluster
-            .as_ref()
-            .zip(remote.as_ref())
-            .map(|(cluster, remote)| {
-                Partitions::start(PartitionsParts {
-                    own: config.node.name.clone(),
-                    labels: config.node.labels.0.clone(),
-                    data: folder.clone(),
-                    options: store_options(&config),
-                    program_bytes_max: config.api.program_bytes_max,
-                    cluster: Arc::clone(cluster),
-                    directory: Arc::clone(&remote.directory),
-                    drain: Arc::clone(&drain),
-                    environment: Arc::clone(&environment),
-                    issuer,
-                    store: Arc::clone(&store),
-                    wasm: Arc::clone(&wasm),
-                    external: Arc::clone(&external),
-                    gateway: tree.gateway.clone(),
-                    registry: tree.registry.clone(),
-                })
-            });
-        let partitions = partitions
-            .transpose()
-            .map_err(|error| StartNodeError::Load(error.to_string()))?;
-
-        if partitions.is_none() {
-            // A node without a cluster has outboxes too, for messages to busy agents.
-            let gateway = tree.gateway.clone();
-            let outboxes = async move { gateway.run_outboxes(gateway.node_home()).await };
-            tasks.spawn(stop.clone().run_until_cancelled_owned(outboxes));
+        if let Some((cluster, partitions)) = cluster.as_ref().zip(partitions.as_ref()) {
+            cluster.partition_calls.register(partitions);
+            let directory = Arc::clone(&partitions.directory);
+            cluster.lanes.register(tree.gateway.clone(), directory);
         }
 
         let backups = schedule
@@ -465,10 +461,6 @@ impl Node {
             stop,
             tasks,
         }));
-        if let (Some(remote), Some(cluster)) = (&remote, &app.cluster) {
-            let started = remote.start(&app, cluster);
-            started.map_err(|error| StartNodeError::Load(error.to_string()))?;
-        }
         let gateway = gateway::start(&app, device_socket)?;
         let serving = caxton_http::serve(Arc::clone(&app), listener);
         app.tasks.spawn(serving);
@@ -576,10 +568,6 @@ fn spawn_maintenance(app: &App) {
             app.tree.gateway.clone(),
             stop.clone(),
         ));
-    let gateway = app.tree.gateway.clone();
-    let expiry = async move { gateway.expire_runs().await };
-    app.tasks
-        .spawn(stop.clone().run_until_cancelled_owned(expiry));
     app.tasks.spawn(caxton_cluster::clock_watch::watch(
         PathBuf::from(&app.about.data),
         Arc::clone(&app.environment),

@@ -30,6 +30,7 @@ use caxton_environment::{
     key_files::IdentityError,
 };
 use caxton_metadata::{AGENTS, AgentRow, ControlState};
+use caxton_partitions::assembly::AssembleError;
 use caxton_pki::{SpiffeId, TrustDomain};
 use caxton_sandbox::{
     Cgroup, CgroupError, CompileLimits, Compiler, CompilerConfig, Engine, EngineConfig,
@@ -184,6 +185,15 @@ pub enum StartNodeError {
     /// The path of the running binary is unknown.
     #[error("cannot find the path of the running caxton binary")]
     Executable(#[source] io::Error),
+}
+
+impl From<AssembleError> for StartNodeError {
+    fn from(error: AssembleError) -> Self {
+        match error {
+            AssembleError::Tree(error) => Self::Tree(error),
+            AssembleError::Load(_) | AssembleError::Partitions(_) => Self::Load(error.to_string()),
+        }
+    }
 }
 
 impl From<OpenHistoryError> for StartNodeError {

@@ -20,6 +20,8 @@ pub struct AdmissionLimits {
     pub message_bytes_max: usize,
     /// Messages that may wait for one agent: about 600 bytes each, and their content.
     pub mailbox_max: usize,
+    /// Durable messages that may wait in one mailbox or outbox of a ledger, before their senders are refused or paused.
+    pub queue_max: u64,
     /// Total content of one tenant's messages in flight, in bytes. All of it may be resident.
     pub tenant_bytes_max: usize,
     /// Instances that the entities of all tenants share.
@@ -174,6 +176,7 @@ mod tests {
             entity_instances_max: 2,
             message_bytes_max: 4_096,
             mailbox_max: 1,
+            queue_max: 1,
             tenant_bytes_max: 4_096,
         };
         let budgets = TenantBudgets::default();
@@ -202,6 +205,7 @@ mod tests {
             entity_instances_max: 2,
             message_bytes_max: 1,
             mailbox_max: 1,
+            queue_max: 1,
             tenant_bytes_max: 1_024,
         };
         let budget = TenantBudgets::default().of(&"acme".parse().unwrap(), &limits);

@@ -14,6 +14,8 @@ use crate::{
 const BYTES_MAX: usize = 32 << 20;
 /// What a message counts besides its content, which limits their number to 8,192.
 const MESSAGE_BYTES: usize = 4_096;
+/// The [`queue_max`](super::AdmissionLimits::queue_max) of a node.
+pub const QUEUE_MAX: u64 = (BYTES_MAX / MESSAGE_BYTES) as u64;
 
 fn size(envelope: &Envelope) -> usize {
     let delegated_token = envelope
@@ -23,8 +25,8 @@ fn size(envelope: &Envelope) -> usize {
     MESSAGE_BYTES + envelope.content.len() + delegated_token
 }
 
-pub(super) const fn is_full(queue: QueueSize) -> bool {
-    queue.messages >= (BYTES_MAX / MESSAGE_BYTES) as u64 || queue.bytes >= BYTES_MAX as u64
+pub(super) const fn is_full(queue: QueueSize, messages_max: u64) -> bool {
+    queue.messages >= messages_max || queue.bytes >= BYTES_MAX as u64
 }
 
 /// The durable messages that an actor has found in the ledger since it has stopped reading it.

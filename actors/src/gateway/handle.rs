@@ -123,7 +123,11 @@ impl Gateway {
     /// A gateway without routes.
     #[must_use]
     pub fn new(parts: GatewayParts, routes: Arc<Routes>) -> Self {
-        let home = Home::of_node(Arc::clone(&parts.ledger), Arc::clone(&parts.authority));
+        let home = Home::of_node(
+            Arc::clone(&parts.ledger),
+            Arc::clone(&parts.authority),
+            &parts.limits,
+        );
         Self(Arc::new(Inner {
             home: Arc::new(home),
             partitions: Partitions::default(),

@@ -15,7 +15,7 @@ use std::{
 use caxton_capabilities::{Address, HolderPublic, Principal};
 use tokio_util::sync::CancellationToken;
 
-use super::remote::Outboxes;
+use super::{AdmissionLimits, remote::Outboxes};
 use crate::ports::{Carried, Ledger, PartitionId, TokenAuthority, remote::AgentDirectory};
 
 /// A ledger, with what its agents share.
@@ -30,6 +30,7 @@ pub struct Home {
     is_closed: AtomicBool,
     closed: CancellationToken,
     pub(super) outboxes: Outboxes,
+    pub(super) queue_max: u64,
     /// Messages that agents have left to the next leader. Their mailboxes bound the number.
     carried: Mutex<Vec<Carried>>,
 }
@@ -45,7 +46,11 @@ impl fmt::Debug for Home {
 
 impl Home {
     /// The home of the agents that are pinned to this node. It is always open.
-    pub(super) fn of_node(ledger: Arc<dyn Ledger>, authority: Arc<dyn TokenAuthority>) -> Self {
+    pub(super) fn of_node(
+        ledger: Arc<dyn Ledger>,
+        authority: Arc<dyn TokenAuthority>,
+        limits: &AdmissionLimits,
+    ) -> Self {
         Self {
             partition: None,
             ledger,
@@ -55,6 +60,7 @@ impl Home {
             is_closed: AtomicBool::new(false),
             closed: CancellationToken::new(),
             outboxes: Outboxes::default(),
+            queue_max: limits.queue_max,
             carried: Mutex::default(),
         }
     }
@@ -66,12 +72,13 @@ impl Home {
         ledger: Arc<dyn Ledger>,
         authority: Arc<dyn TokenAuthority>,
         directory: Arc<dyn AgentDirectory>,
+        limits: &AdmissionLimits,
     ) -> Self {
         Self {
             partition: Some(partition),
             directory: Some(directory),
             is_open: AtomicBool::new(false),
-            ..Self::of_node(ledger, authority)
+            ..Self::of_node(ledger, authority, limits)
         }
     }
 

@@ -48,6 +48,7 @@ pub use accepts::SENDERS_MAX;
 pub(crate) use actor::{GatewayActor, GatewayMessage};
 pub(crate) use admission::ReservedBytes;
 pub use admission::{AdmissionLimits, BusyWith};
+pub use backlog::QUEUE_MAX;
 pub(crate) use calls::{Reply, Wait};
 pub use cancel::CancelError;
 pub(crate) use cancel::REACTION_ENDS_WITHIN;

@@ -85,7 +85,8 @@ impl Pressure {
 impl Home {
     /// Whether a mailbox or outbox has too many messages. One that cannot be read pauses no sender: its next commit fails.
     pub(super) fn is_full(&self, queue: AgentId) -> bool {
-        self.ledger().queue_size(queue).is_ok_and(backlog::is_full)
+        let size = self.ledger().queue_size(queue);
+        size.is_ok_and(|size| backlog::is_full(size, self.queue_max))
     }
 }
 

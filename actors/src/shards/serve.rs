@@ -61,7 +61,7 @@ impl Gateway {
                 limit,
             } => {
                 let ports: Vec<_> = shards.into_iter().map(port).collect::<Result<_, _>>()?;
-                let read = tokio::task::spawn_blocking(move || {
+                let read = crate::blocking::spawn_blocking(move || {
                     list(&ports, &prefix, after.as_deref(), limit)
                 });
                 read.await

@@ -197,6 +197,7 @@ pub(crate) async fn partition_on(next: &Stage, former: &Stage) -> Arc<Home> {
         former.ledger.clone(),
         Arc::new(Issuing(Arc::clone(&next.world))),
         Arc::<Wire>::default().directory("node-2"),
+        next.tree.gateway.limits(),
     ));
     let records = former.ledger.agents().unwrap();
     next.tree.registry.load(&home, records).await.unwrap();

@@ -13,7 +13,7 @@ use caxton_actors::{
     agent::{RetryPolicy, Run},
     ca::{Certificates, Renewal},
     envelope::{Delivery, Envelope, Hop, Performative, Protocol},
-    gateway::{AdmissionLimits, Gateway},
+    gateway::{AdmissionLimits, Gateway, QUEUE_MAX},
     new_message::NewMessage,
     policy::PolicyMessage,
     ports::{
@@ -434,6 +434,7 @@ impl Stage {
                 entity_instances_max: 4,
                 message_bytes_max: 1 << 20,
                 mailbox_max: 64,
+                queue_max: QUEUE_MAX,
                 tenant_bytes_max: 1 << 20,
             },
             retry: RetryPolicy {

@@ -218,7 +218,6 @@ pub(crate) const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "caxton-files",
             "caxton-mesh",
             "caxton-metadata",
-            "caxton-runtime",
             "caxton-store",
         ],
     ),
@@ -362,6 +361,23 @@ pub(crate) const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
     ("cluster-tests/features", &[]),
     ("cluster-tests/history", &[]),
+    (
+        "cluster-tests/simulation",
+        &[
+            "caxton-access",
+            "caxton-actors",
+            "caxton-ca",
+            "caxton-capabilities",
+            "caxton-cluster",
+            "caxton-consensus",
+            "caxton-environment",
+            "caxton-features",
+            "caxton-mesh",
+            "caxton-metadata",
+            "caxton-partitions",
+            "caxton-store",
+        ],
+    ),
     ("cluster-tests/testing", &[]),
 ];
 
@@ -554,6 +570,30 @@ fn crates_do_not_use_forbidden_apis() {
                     );
                 }
             }
+        }
+    }
+}
+
+/// A thread of tokio would run beside the simulation, in an order that no seed repeats.
+#[test]
+fn simulated_crates_block_through_one_function() {
+    for folder in [
+        "actors/src",
+        "node/consensus/src",
+        "node/metadata/src",
+        "node/partitions/src",
+        "node/store/src",
+        "node/cluster/src/directory",
+    ] {
+        for path in all_sources(folder) {
+            let has_own = code(&path)
+                .iter()
+                .any(|(_, line)| line.contains("task::spawn_blocking"));
+            assert!(
+                !has_own || path.ends_with("actors/src/blocking.rs"),
+                "{} must use caxton_actors::blocking::spawn_blocking",
+                path.display()
+            );
         }
     }
 }

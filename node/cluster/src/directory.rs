@@ -30,14 +30,18 @@ use std::{
 
 use arc_swap::ArcSwap;
 use caxton_access::service::AccessService;
-use caxton_actors::ports::{
-    AgentRecord,
-    remote::{DirectoryError, RemoteAgents},
+use caxton_actors::{
+    ports::{
+        AgentRecord,
+        remote::{DirectoryError, RemoteAgents},
+    },
+    tree::Tree,
 };
 use caxton_capabilities::{
     Address, AgentId, HolderPublic, Issuer, Issuers, KeyId, Moment, Name, TenantId, TrustDomain,
 };
 use caxton_metadata::{AGENTS, AgentRow, Change, ControlState, ISSUERS, NodeKeys};
+use futures_util::future::BoxFuture;
 use tokio::{
     sync::{Notify, watch},
     time::{Instant, sleep, timeout},
@@ -68,6 +72,26 @@ pub struct DirectoryParts {
     pub state: watch::Receiver<Arc<SignedState>>,
     pub keys: NodeKeys,
     pub trust_domain: TrustDomain,
+}
+
+/// Decides whose tokens are valid on this node.
+pub trait TokenTrust: Send + Sync + 'static {
+    /// Connects the actors that decide.
+    fn attach(&self, tree: &Tree);
+    /// Returns when they trust these issuers, and no others.
+    fn trust(&self, issuers: Issuers) -> BoxFuture<'_, Result<(), String>>;
+}
+
+impl TokenTrust for AccessService {
+    fn attach(&self, tree: &Tree) {
+        self.attach(tree);
+    }
+
+    fn trust(&self, issuers: Issuers) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(
+            async move { (self.trust_issuers(issuers).await).map_err(|error| error.to_string()) },
+        )
+    }
 }
 
 /// The bytes of a row, and the keys in it.
@@ -125,7 +149,7 @@ impl Directory {
     }
 
     /// Follows the replicated state until the node stops, and lets `access` trust the issuers of all members.
-    pub async fn follow(self: Arc<Self>, access: Arc<AccessService>, stop: CancellationToken) {
+    pub async fn follow(self: Arc<Self>, access: Arc<dyn TokenTrust>, stop: CancellationToken) {
         let mut revision = self.parts.control.revision();
         let mut state = self.parts.state.clone();
         let following = async {
@@ -143,7 +167,7 @@ impl Directory {
                 let took = begun.elapsed();
                 if is_due {
                     epoch += 1;
-                    is_due = !self.trust_members(&access, epoch).await;
+                    is_due = !self.trust_members(&*access, epoch).await;
                 }
                 // Many deployments at once take at most a tenth of a core.
                 sleep(took.saturating_mul(10)).await;
@@ -227,7 +251,7 @@ impl Directory {
     /// Returns whether the tokens of all members are valid from now on.
     ///
     /// SECURITY: those of a removed member are not.
-    async fn trust_members(&self, access: &AccessService, epoch: u64) -> bool {
+    async fn trust_members(&self, access: &dyn TokenTrust, epoch: u64) -> bool {
         let until = Moment::from_seconds(0).map(|begin| begin.after(u64::MAX));
         let keys = self.keys.load_full();
         let issuers = until.map(|until| {
@@ -241,7 +265,7 @@ impl Directory {
             );
             return true;
         };
-        if let Err(error) = access.trust_issuers(issuers).await {
+        if let Err(error) = access.trust(issuers).await {
             tracing::warn!(%error, "the issuers of the cluster's members are not trusted yet");
             return false;
         }
@@ -287,19 +311,19 @@ impl Directory {
     }
 
     /// Whether the tokens of a member are valid on this node.
-    pub(crate) fn is_trusted(&self, member: &Name) -> bool {
+    pub fn is_trusted(&self, member: &Name) -> bool {
         self.trusted.borrow().contains(member)
     }
 
     /// Waits until the tokens of a member are valid on this node, which may learn of a new member later than others.
-    pub(crate) async fn trusts(&self, member: &Name) {
+    pub async fn trusts(&self, member: &Name) {
         let mut trusted = self.trusted.subscribe();
         let is_trusted = trusted.wait_for(|trusted| trusted.contains(member));
         let _late = timeout(CATCH_UP, is_trusted).await;
     }
 
     /// Whether `node` runs `agent`. This node may learn of a new agent a moment after its first message arrives.
-    pub(crate) async fn runs(&self, node: &Name, agent: &Address) -> bool {
+    pub async fn runs(&self, node: &Name, agent: &Address) -> bool {
         if self.can_run(node, agent) {
             return true;
         }

@@ -2,13 +2,13 @@
 
 use std::{io, sync::Arc};
 
+use caxton_store::blocking::spawn_blocking;
 use futures_util::{Stream, StreamExt as _};
 use openraft::{
     OptionalSend, RaftSnapshotBuilder,
     storage::{EntryResponder, RaftStateMachine},
     type_config::alias::SnapshotOf,
 };
-use tokio::task::spawn_blocking;
 
 use crate::engine::{Engine, Entry, LogId, Membership, SnapshotMeta};
 

@@ -2,8 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
+use caxton_store::blocking::spawn_blocking;
 use openraft::raft::SnapshotResponse;
-use tokio::task::spawn_blocking;
 
 use crate::{
     engine::{Engine, Proposal, SNAPSHOT_TIMEOUT, Vote},

@@ -11,8 +11,11 @@ use std::{
     },
 };
 
-use caxton_store::log::{GroupId, Log, LogError, Record};
-use tokio::{sync::mpsc, task::spawn_blocking};
+use caxton_store::{
+    blocking::spawn_blocking,
+    log::{GroupId, Log, LogError, Record},
+};
+use tokio::sync::mpsc;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::ports::Journal;

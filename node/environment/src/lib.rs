@@ -24,7 +24,7 @@ pub mod outbound;
 pub mod short_lived;
 mod system;
 
-pub use system::Environment;
+pub use system::{Environment, SimulatedMachine};
 
 /// The release of this binary, as `caxton/VERSION`. A test of mixed clusters changes these bytes in a copy of the binary.
 pub static RELEASE: &str = concat!("caxton/", env!("CARGO_PKG_VERSION"));

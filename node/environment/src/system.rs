@@ -2,6 +2,7 @@
 
 use std::{
     cell::RefCell,
+    fmt,
     sync::{
         Mutex, PoisonError,
         atomic::{AtomicU64, Ordering},
@@ -21,9 +22,19 @@ use crate::{
     jobs::Jobs,
 };
 
+/// Clocks and a random generator in place of those of the system.
+pub trait SimulatedMachine: fmt::Debug + Send + Sync + 'static {
+    fn wall(&self) -> SystemTime;
+    /// It MUST NOT go back.
+    fn since_boot(&self) -> Duration;
+    fn fill(&self, bytes: &mut [u8]);
+}
+
 /// The system's clock and random generator.
 #[derive(Debug)]
 pub struct Environment {
+    /// SECURITY: `None` in a node. The keys of a simulation follow from its seed.
+    simulated: Option<Box<dyn SimulatedMachine>>,
     random: SystemRandom,
     clocks: Mutex<Clocks>,
     /// Time and counter of the last id, so that the ids of one node increase.
@@ -59,23 +70,33 @@ impl Default for Environment {
 
 impl Environment {
     pub fn new() -> Self {
+        Self::on(None)
+    }
+
+    /// The environment of a node in the simulation.
+    pub fn simulated(machine: impl SimulatedMachine) -> Self {
+        Self::on(Some(Box::new(machine)))
+    }
+
+    fn on(simulated: Option<Box<dyn SimulatedMachine>>) -> Self {
         Self {
             random: SystemRandom::new(),
             jobs: Jobs::default(),
-            clocks: Mutex::new(Clocks::new(moment())),
+            clocks: Mutex::new(Clocks::new(moment(simulated.as_deref()))),
+            simulated,
             last_id: AtomicU64::new(0),
         }
     }
 
     /// Wall time.
     pub fn now(&self) -> SystemTime {
-        wall()
+        wall(self.simulated.as_deref())
     }
 
     fn clocks<T>(&self, ask: impl FnOnce(&mut Clocks, Moment) -> T) -> T {
         ask(
             &mut self.clocks.lock().unwrap_or_else(PoisonError::into_inner),
-            moment(),
+            moment(self.simulated.as_deref()),
         )
     }
 
@@ -136,9 +157,11 @@ impl Environment {
     /// Random bytes from the system's generator.
     pub fn bytes<const N: usize>(&self) -> [u8; N] {
         let mut bytes = [0; N];
-        self.random
-            .fill(&mut bytes)
-            .expect("the system's generator does not fail once it is seeded");
+        match &self.simulated {
+            Some(machine) => machine.fill(&mut bytes),
+            None => (self.random.fill(&mut bytes))
+                .expect("the system's generator does not fail once it is seeded"),
+        }
         bytes
     }
 
@@ -197,8 +220,8 @@ impl Environment {
     clippy::disallowed_methods,
     reason = "this is the Environment that others are sent to"
 )]
-fn wall() -> SystemTime {
-    SystemTime::now()
+fn wall(simulated: Option<&dyn SimulatedMachine>) -> SystemTime {
+    simulated.map_or_else(SystemTime::now, SimulatedMachine::wall)
 }
 
 fn from_ms(unix_ms: i64) -> SystemTime {
@@ -206,14 +229,12 @@ fn from_ms(unix_ms: i64) -> SystemTime {
 }
 
 /// Both clocks. The monotonic one advances while the machine sleeps, so waking up is no jump.
-fn moment() -> Moment {
-    let since_boot = clock_gettime(ClockId::Boottime);
+fn moment(simulated: Option<&dyn SimulatedMachine>) -> Moment {
+    let of_system = || Duration::try_from(clock_gettime(ClockId::Boottime)).unwrap_or_default();
+    let since_boot = simulated.map_or_else(of_system, SimulatedMachine::since_boot);
     Moment {
-        wall: i64::try_from(caxton_actors::ports::unix_ms(wall())).unwrap_or(i64::MAX),
-        monotonic: since_boot
-            .tv_sec
-            .saturating_mul(1_000)
-            .saturating_add(since_boot.tv_nsec / 1_000_000),
+        wall: i64::try_from(caxton_actors::ports::unix_ms(wall(simulated))).unwrap_or(i64::MAX),
+        monotonic: i64::try_from(since_boot.as_millis()).unwrap_or(i64::MAX),
     }
 }
 

@@ -283,7 +283,8 @@ impl ControlState {
         }));
     }
 
-    pub(super) fn connect(&self, network: Arc<dyn Network>) {
+    /// [`Self::attach`] for another network than the mesh.
+    pub fn connect(&self, network: Arc<dyn Network>) {
         self.sender.send_replace(Some(Sender(network)));
     }
 

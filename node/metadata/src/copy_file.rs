@@ -18,12 +18,13 @@ use std::{
     time::Duration,
 };
 
+use caxton_actors::blocking::spawn_blocking;
 use caxton_files::{
     data_file::{self, Access, DataFile},
     durable,
 };
 use sha2::{Digest as _, Sha256};
-use tokio::{task::spawn_blocking, time::sleep};
+use tokio::time::sleep;
 
 use super::{
     change::GroupKey,

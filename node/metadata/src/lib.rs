@@ -76,6 +76,7 @@ pub use change::{Change, CommitError, Row};
 pub use control_state::{ControlParts, ControlState, OpenControlError, control_folder};
 pub use copy_file::copied_rows;
 pub use copy_file::is_copy_unsaved;
+pub use network::Network;
 pub use node_keys::NodeKeys;
 pub use partition_row::{Constraint, CopyRow, DISKS, DiskRow, Founding, PARTITIONS, PartitionRow};
 pub use permission::{ACCESS, ACCESS_KEY, ERASED, ERASURES, GATEWAYS, ISSUERS};

@@ -1,4 +1,4 @@
-//! The other members, as the replicated state needs them: the mesh, or a simulation in tests.
+//! The other members, as the replicated state and the partitions need them: the mesh, or a simulation.
 
 use std::{
     sync::{Arc, Weak},
@@ -7,19 +7,19 @@ use std::{
 
 use caxton_mesh::{
     CallError, Mesh, PeerName,
-    call::{Call, CallKind, Payload, Raw},
+    call::{Call, Payload, Raw},
     membership::SharedView,
 };
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
 /// Reaches other members.
-pub(super) trait Network: Send + Sync + 'static {
+pub trait Network: Send + Sync + 'static {
     /// Sends a request to a member.
     fn call(
         &self,
         to: PeerName,
-        kind: CallKind,
+        call: Call<Raw, Raw>,
         body: Vec<u8>,
         limit: Duration,
     ) -> BoxFuture<'static, Result<Vec<u8>, CallError>>;
@@ -41,14 +41,14 @@ impl<F: Fn() -> Vec<String> + Send + Sync + 'static> Network for Connected<F> {
     fn call(
         &self,
         to: PeerName,
-        kind: CallKind,
+        call: Call<Raw, Raw>,
         body: Vec<u8>,
         limit: Duration,
     ) -> BoxFuture<'static, Result<Vec<u8>, CallError>> {
         let mesh = self.mesh.upgrade();
         Box::pin(async move {
             let mesh = mesh.ok_or_else(|| CallError::Unreachable(Arc::clone(&to)))?;
-            let Raw(answer) = mesh.call(&to, Call::new(kind), Raw(body), limit).await?;
+            let Raw(answer) = mesh.call(&to, call, Raw(body), limit).await?;
             Ok(answer)
         })
     }
@@ -81,7 +81,7 @@ impl Sender {
     ) -> Result<A, CallError> {
         let answer = self
             .0
-            .call(Arc::clone(to), call.kind(), request.into_bytes(), limit);
+            .call(Arc::clone(to), call.raw(), request.into_bytes(), limit);
         A::from_bytes(answer.await?).ok_or(CallError::Malformed)
     }
 }

@@ -13,15 +13,13 @@ use std::{
     time::Duration,
 };
 
+use caxton_actors::blocking::spawn_blocking;
 use caxton_consensus::{
     Floor, FoundError, VoterId,
     control::{self, Group, OpenGroupError, Settings, verify_snapshot},
 };
 use caxton_mesh::{Caller, PeerName};
-use tokio::{
-    task::spawn_blocking,
-    time::{Instant, sleep},
-};
+use tokio::time::{Instant, sleep};
 
 use super::{
     control_state::{ControlState, OpenControlError, Part},

@@ -15,7 +15,7 @@ use std::{
 use caxton_environment::Environment;
 use caxton_mesh::{
     CallError, Caller, Life, PeerName,
-    call::{CallKind, Payload as _},
+    call::{Call, CallKind, Payload as _, Raw},
     membership::{Member, SharedView, Side, State, View},
 };
 use caxton_store::log::Log;
@@ -53,7 +53,7 @@ impl Network for Link {
     fn call(
         &self,
         to: PeerName,
-        kind: CallKind,
+        call: Call<Raw, Raw>,
         body: Vec<u8>,
         limit: Duration,
     ) -> BoxFuture<'static, Result<Vec<u8>, CallError>> {
@@ -68,7 +68,7 @@ impl Network for Link {
                 name: Arc::clone(&own),
                 address: SocketAddr::from((Ipv4Addr::LOCALHOST, 1)),
             };
-            let answer = timeout(limit, node.serve(&caller, kind, body)).await;
+            let answer = timeout(limit, node.serve(&caller, call.kind(), body)).await;
             if is_cut(&own) || is_cut(&to) {
                 return Err(CallError::Timeout(limit));
             }

@@ -41,7 +41,7 @@ impl Partitions {
         home: &Arc<Home>,
         records: Vec<AgentRecord>,
     ) -> Result<(), RegistryError> {
-        let wasm = &self.parts.wasm;
+        let runtime = &self.parts.runtime;
         let mut programs: Vec<_> = records
             .iter()
             .flat_map(|record| record.needed_programs(&**home.ledger()))
@@ -51,7 +51,7 @@ impl Partitions {
         let fetch = async {
             for program in programs
                 .into_iter()
-                .filter(|program| !wasm.is_stored(*program))
+                .filter(|program| !runtime.is_stored(*program))
             {
                 if let Some(partition) = home.partition() {
                     let _tried_again_later = self.compile(partition, program, None).await;
@@ -59,7 +59,7 @@ impl Partitions {
             }
         };
         let _late = timeout(FETCHED_WITHIN, fetch).await;
-        self.parts.registry.load(home, records).await
+        self.registry.load(home, records).await
     }
 }
 
@@ -97,13 +97,14 @@ impl LedAgents {
             Arc::new(self.ledger.for_agents()),
             authority,
             Arc::new(entries.clone()),
+            self.partitions.gateway.limits(),
         );
         let (home, _) = self.loaded.get_or_init(|| (Arc::new(home), entries));
         self.partitions
             .start_agents(home, self.ledger.agents()?)
             .await?;
         // An agent whose actor does not run yet refuses messages that are not durable.
-        let ports = self.partitions.parts.gateway.routes().all();
+        let ports = self.partitions.gateway.routes().all();
         let started = async {
             for port in ports.iter().filter(|port| Arc::ptr_eq(&port.home, home)) {
                 while port.desired() == Desired::Running && !port.is_up() {
@@ -122,7 +123,7 @@ impl Agents for LedAgents {
     }
 
     fn run(&self, carried: Vec<Carried>) -> BoxFuture<'_, ()> {
-        let gateway = &self.partitions.parts.gateway;
+        let gateway = &self.partitions.gateway;
         Box::pin(async move {
             if let Some((home, entries)) = self.loaded.get() {
                 gateway.deliver_carried(home, carried);
@@ -147,7 +148,7 @@ impl Agents for LedAgents {
             }
             // A registry that restarts has released all agents.
             for _ in 0..50 {
-                match self.partitions.parts.registry.release(home).await {
+                match self.partitions.registry.release(home).await {
                     Ok(()) => break,
                     Err(_) if !home.is_closed() => return false,
                     Err(_) => sleep(RETRY_AFTER).await,

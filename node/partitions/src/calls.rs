@@ -167,11 +167,7 @@ impl Partitions {
     ) -> Result<Vec<u8>, Refusal> {
         match decode(request)?.0 {
             HostCall::Submit(partition, submission) => Ok(encode(
-                &self
-                    .parts
-                    .gateway
-                    .submitted(from, partition, submission)
-                    .await,
+                &self.gateway.submitted(from, partition, submission).await,
                 &[],
             )),
             HostCall::Compile(partition, program) => {

@@ -54,7 +54,6 @@ impl Partitions {
     ) -> impl Iterator<Item = (Address, AgentRow, u64)> + use<> {
         let rows = self
             .parts
-            .cluster
             .control
             .list(&format!("{AGENTS}{prefix}"))
             .into_iter();
@@ -102,7 +101,7 @@ impl Partitions {
 
     fn current_index(&self) -> MutexGuard<'_, EntryIndex> {
         let mut index = locked(&self.index);
-        let changes = self.parts.cluster.control.changes(AGENTS, index.cursor);
+        let changes = self.parts.control.changes(AGENTS, index.cursor);
         index.apply(changes);
         index
     }
@@ -138,14 +137,14 @@ impl Partitions {
         let members = self.service.cluster().members();
         self.current_index()
             .usage(tenant, replaced, |pinned, node| {
-                let port = self.parts.gateway.routes().get(pinned);
+                let port = self.gateway.routes().get(pinned);
                 let bytes = port.map_or(0, |port| self.memory_limit(&port.version()));
                 members.contains_key(node).then_some(bytes)
             })
     }
 
     pub(crate) fn memory_limit(&self, version: &Version) -> u64 {
-        self.parts.wasm.memory_bytes(&version.limits)
+        self.parts.runtime.memory_limit(version)
     }
 }
 
@@ -207,7 +206,7 @@ impl Entries {
         row: Option<AgentRow>,
     ) -> Result<(), DirectoryError> {
         let (partitions, name) = (&self.0.partitions, row_name(agent));
-        let (control, mut last) = (&partitions.parts.cluster.control, CommitError::Unavailable);
+        let (control, mut last) = (&partitions.parts.control, CommitError::Unavailable);
         for _ in 0..ATTEMPTS_MAX {
             let mut revision = control.revision();
             revision.mark_unchanged();
@@ -287,7 +286,7 @@ impl LedAgents {
                 service.cluster().members().into_keys().collect::<Vec<_>>(),
             ));
             if issuers != now {
-                self.partitions.parts.registry.renew_tokens().await;
+                self.partitions.registry.renew_tokens().await;
                 issuers = now;
             }
             let listed = self.partitions.listed(self.partition);
@@ -351,7 +350,7 @@ impl LedAgents {
             change.writes.push((row_name(agent), None));
         }
         if !change.writes.is_empty() {
-            let deleted = parts.cluster.control.commit(change).await;
+            let deleted = parts.control.commit(change).await;
             deleted.map_err(|error| PartitionError::Unavailable(error.to_string()))?;
         }
         for agent in agents {

@@ -33,8 +33,9 @@ const ID: &str = "disk";
 const USED: &str = "used";
 const LOG: &str = "log";
 
+/// The disk of the copies in a data folder.
 #[derive(Debug)]
-pub(crate) struct Folder {
+pub struct Folder {
     data: PathBuf,
     path: PathBuf,
     options: Options,
@@ -73,7 +74,7 @@ fn decode_id(bytes: &[u8]) -> Option<DiskId> {
 }
 
 impl Folder {
-    pub(crate) fn new(data: &Path, options: Options, meter: Arc<StorageMeter>) -> Self {
+    pub fn new(data: &Path, options: Options, meter: Arc<StorageMeter>) -> Self {
         let path = data.join(FOLDER);
         Self {
             data: data.to_owned(),

@@ -109,7 +109,7 @@ impl Partitions {
         let deadline = Instant::now() + LEADER_WITHIN / 2;
         while Instant::now() < deadline {
             let led = self.led(partition)?;
-            let port = self.parts.gateway.open_port(agent);
+            let port = self.gateway.open_port(agent);
             if port
                 .is_some_and(|port| port.home.partition() == Some(partition) && !port.is_moving())
             {

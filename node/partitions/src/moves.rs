@@ -7,8 +7,10 @@ use std::{
 };
 
 use caxton_actors::{
+    blocking::spawn_blocking,
     gateway::Home,
     ports::{AgentRecord, Ledger as _, LedgerError, PartitionId, remote::OutboxId},
+    registry::RegistryError,
 };
 use caxton_capabilities::Address;
 use caxton_metadata::{AgentRow, InPartition};
@@ -16,7 +18,6 @@ use caxton_store::{AgentPart, StoredLedger};
 use futures_util::future::{BoxFuture, join_all};
 use tokio::{
     sync::{Mutex, oneshot},
-    task::spawn_blocking,
     time::{Instant, sleep},
 };
 
@@ -118,7 +119,7 @@ impl<'a> Leaving<'a> {
     ) -> Self {
         locked(&partitions.leaving).extend(agents.iter().cloned());
         for agent in agents.iter().filter(|_| to.is_some()) {
-            partitions.parts.directory.set_moving(agent, to);
+            partitions.directory.set_moving(agent, to);
         }
         Self { partitions, agents }
     }
@@ -128,7 +129,7 @@ impl Drop for Leaving<'_> {
     fn drop(&mut self) {
         for agent in &self.agents {
             locked(&self.partitions.leaving).remove(agent);
-            self.partitions.parts.directory.set_moving(agent, None);
+            self.partitions.directory.set_moving(agent, None);
         }
     }
 }
@@ -146,7 +147,7 @@ impl Partitions {
     pub(crate) fn pinned(&self) -> Source {
         Source {
             ledger: StoredLedger::clone(&self.parts.store),
-            home: Arc::clone(self.parts.gateway.node_home()),
+            home: Arc::clone(self.gateway.node_home()),
             staging: Arc::clone(&self.staging),
         }
     }
@@ -172,7 +173,7 @@ impl Partitions {
             is_stored.then_some(())
         };
         locked(&self.leaving).contains(&*agent.unit())
-            || (self.parts.gateway.routes().get(agent).is_none() && has_arrived().is_some())
+            || (self.gateway.routes().get(agent).is_none() && has_arrived().is_some())
     }
 
     /// Moves an agent that is pinned to this node into a partition, with its keys, waiting messages and dead letters.
@@ -184,11 +185,11 @@ impl Partitions {
         agent: Address,
         placement: &Placement,
     ) -> Result<PartitionId, PartitionError> {
-        let mut records = vec![self.parts.registry.get(agent.clone()).await?];
+        let mut records = vec![self.registry.get(agent.clone()).await?];
         // From there they spread like the shards of a cluster that has grown.
-        for shard in self.parts.gateway.routes().shards_of(&agent) {
+        for shard in self.gateway.routes().shards_of(&agent) {
             if shard.home.partition().is_none() {
-                records.push(self.parts.registry.get(shard.address.clone()).await?);
+                records.push(self.registry.get(shard.address.clone()).await?);
             }
         }
         let (partition, placed) = (self.place(&agent, placement).await?, Placed::by(placement));
@@ -208,6 +209,29 @@ impl Partitions {
         self.call_leader(partition, &promote)
             .await
             .map(|_| partition)
+    }
+
+    /// Moves an agent or a shard out of a partition that this node leads, as the growth of the cluster does. It ignores placements.
+    ///
+    /// # Cancel safety
+    /// Not safe: the agent can stay stopped until the leadership ends.
+    pub async fn move_agent(
+        self: &Arc<Self>,
+        agent: Address,
+        to: PartitionId,
+    ) -> Result<(), PartitionError> {
+        let record = self.registry.get(agent).await?;
+        let from = (record.partition)
+            .ok_or_else(|| PartitionError::Conflict("the agent is pinned".to_owned()))?;
+        let deposed = || PartitionError::from(RegistryError::NotLeader(from));
+        let led = self.led(from).map_err(|_not_leader| deposed())?;
+        let (home, _) = led.loaded.get().ok_or_else(deposed)?;
+        let source = led.source(home);
+        tokio::select! {
+            biased;
+            () = home.closed() => Err(deposed()),
+            moved = self.move_agents(&source, vec![record], (to, Placed::Fixed), SENT_WITHIN) => moved,
+        }
     }
 
     /// Moves agents into a partition. Those stay whose messages have not left the outboxes `sent_within` after they have stopped.
@@ -242,15 +266,7 @@ impl Partitions {
             .iter()
             .filter(|record| record.address.shard.is_some());
         let _deferred: Vec<_> = shards
-            .filter_map(|shard| {
-                Some(
-                    self.parts
-                        .gateway
-                        .routes()
-                        .get(&shard.address)?
-                        .defer_listing(),
-                )
-            })
+            .filter_map(|shard| Some(self.gateway.routes().get(&shard.address)?.defer_listing()))
             .collect();
         let arrivals = records.iter().map(|record| {
             let holder = Some(self.holder_secret(&from.ledger, &record.address)?);
@@ -282,7 +298,7 @@ impl Partitions {
                 agent.clone(),
                 sent_within,
             );
-            self.parts.registry.withdraw(agent.clone(), sent)
+            self.registry.withdraw(agent.clone(), sent)
         });
         let withdrawn = join_all(withdrawn).await;
         let refusal = withdrawn.iter().find_map(|one| one.as_ref().err().cloned());
@@ -299,7 +315,7 @@ impl Partitions {
             }
             transfer.send_rest(departure, &stopped).await?;
             // A backup must find each agent running in one ledger only.
-            let _running = self.parts.gateway.outboxes_running().await;
+            let _running = self.gateway.outboxes_running().await;
             let entry = |agent: &Address, entry: &AgentRow| {
                 let version = stopped.iter().find(|record| record.address == *agent);
                 let version = version.and_then(AgentRecord::current_version);
@@ -326,7 +342,7 @@ impl Partitions {
         if staying.is_empty() {
             return refusal.map_or(Ok(()), |error| Err(error.into()));
         }
-        self.parts.registry.load(&from.home, staying).await?;
+        self.registry.load(&from.home, staying).await?;
         moved
     }
 

@@ -1,33 +1,30 @@
 //! The partitions as the rest of the node uses them, and the host of their agents.
 
 use std::{
-    collections::{BTreeMap, HashMap, HashSet},
+    collections::{HashMap, HashSet},
     fmt,
-    path::PathBuf,
     sync::{Arc, Mutex, Weak},
     time::Duration,
 };
 
-use caxton_access::issuer::TokenIssuer;
 use caxton_actors::{
     gateway::Gateway,
     ports::{Carried, Digest, Ledger as _, PartitionId},
     registry::Registry,
+    tree::Tree,
 };
 use caxton_capabilities::{Address, Name};
-use caxton_cluster::{directory::Directory, drain::Drain, start::Cluster};
-use caxton_environment::Environment;
-use caxton_runtime::{external::External, programs::Wasm};
-use caxton_store::{Options, Store, StoredLedger};
+use caxton_cluster::directory::Directory;
+use caxton_store::StoredLedger;
 use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::{
     agents::LedAgents,
+    assembly::MemberParts,
     backup::Capture,
     calls::{PartitionError, Submitter},
     entries::EntryIndex,
-    folder::Folder,
     health::Health,
     locked,
     member::Member,
@@ -40,32 +37,12 @@ use crate::{
 /// A node gives up leaving when none of its copies has moved for this long.
 const MOVED_WITHIN: Duration = Duration::from_secs(120);
 
-/// What partitions need of their node.
-#[derive(Debug)]
-pub struct PartitionsParts {
-    /// The name of this node.
-    pub own: Name,
-    pub labels: BTreeMap<String, String>,
-    /// The data folder.
-    pub data: PathBuf,
-    pub options: Options,
-    /// The largest program.
-    pub program_bytes_max: usize,
-    pub cluster: Arc<Cluster>,
-    pub directory: Arc<Directory>,
-    pub drain: Arc<Drain>,
-    pub environment: Arc<Environment>,
-    pub issuer: Arc<TokenIssuer>,
-    pub store: Arc<Store>,
-    pub wasm: Arc<Wasm>,
-    pub external: Arc<External>,
-    pub gateway: Gateway,
-    pub registry: Registry,
-}
-
 /// The partitions of a cluster, on one of its nodes.
 pub struct Partitions {
-    pub(crate) parts: PartitionsParts,
+    pub(crate) parts: MemberParts,
+    pub directory: Arc<Directory>,
+    pub(crate) gateway: Gateway,
+    pub(crate) registry: Registry,
     pub service: Arc<CopyService>,
     pub(crate) index: Mutex<EntryIndex>,
     pub(crate) distributed: Distributed,
@@ -89,23 +66,31 @@ impl fmt::Debug for Partitions {
 
 impl Partitions {
     /// Starts this node's copies. Call it when its pinned agents are loaded, and before the directory is compared with them.
-    pub fn start(parts: PartitionsParts) -> Result<Arc<Self>, PartitionError> {
+    pub(crate) fn start(
+        parts: MemberParts,
+        directory: Arc<Directory>,
+        tree: &Tree,
+    ) -> Result<Arc<Self>, PartitionError> {
         let service = CopyService::new(ServiceParts {
             own: parts.own.clone(),
             labels: parts.labels.clone(),
             cluster: Arc::new(Member {
                 own: parts.own.clone(),
-                cluster: Arc::clone(&parts.cluster),
+                control: Arc::clone(&parts.control),
+                state: parts.state.clone(),
                 drain: Arc::clone(&parts.drain),
                 environment: Arc::clone(&parts.environment),
             }),
-            disk: Arc::new(Folder::new(&parts.data, parts.options, parts.store.meter())),
+            disk: Arc::clone(&parts.disk),
             clock: parts.environment.clone(),
             options: parts.options,
             sealing: parts.store.sealing().clone(),
         });
         let partitions = Arc::new(Self {
             parts,
+            directory,
+            gateway: tree.gateway.clone(),
+            registry: tree.registry.clone(),
             service,
             index: Mutex::default(),
             distributed: Distributed::default(),
@@ -115,26 +100,21 @@ impl Partitions {
             capture: Mutex::default(),
             backing_up: Arc::default(),
         });
-        let (parts, service) = (&partitions.parts, &partitions.service);
+        let (gateway, service) = (tree.gateway.clone(), &partitions.service);
         partitions.resume_moves()?;
-        parts
-            .gateway
-            .connect_leaders(parts.own.clone(), Arc::new(Submitter(Arc::clone(service))));
-        parts
-            .gateway
-            .connect_shards(Arc::new(ShardCaller(Arc::downgrade(&partitions))));
-        parts.cluster.partition_calls.register(&partitions);
+        let leaders = Arc::new(Submitter(Arc::clone(service)));
+        gateway.connect_leaders(service.own().clone(), leaders);
+        gateway.connect_shards(Arc::new(ShardCaller(Arc::downgrade(&partitions))));
         service.start(&(Arc::clone(&partitions) as Arc<dyn Host>));
         let own = Arc::clone(&partitions);
         service.spawn(async move { own.follow_hash(&own.pinned()).await });
-        let gateway = parts.gateway.clone();
         service.spawn(async move { gateway.run_outboxes(gateway.node_home()).await });
         Ok(partitions)
     }
 
     /// The node that runs the agents of a partition. During an election this waits for its end, at most until `deadline`.
     pub async fn leader(&self, partition: PartitionId, deadline: Instant) -> Option<Name> {
-        let gateway = &self.parts.gateway;
+        let gateway = &self.gateway;
         let mut changes = gateway.leader_changes();
         loop {
             let leader = gateway.running_leader_of(partition);
@@ -152,7 +132,7 @@ impl Partitions {
 
     /// Whether the leader of a partition answers a question without effect, before another node has taken over.
     pub async fn is_answering(&self, leader: &Name, partition: PartitionId) -> bool {
-        let (gateway, peer) = (&self.parts.gateway, leader.as_str().into());
+        let (gateway, peer) = (&self.gateway, leader.as_str().into());
         let mut changes = gateway.leader_changes();
         let replaced = async {
             while gateway.leader_of(partition).as_ref() == Some(leader)
@@ -160,20 +140,19 @@ impl Partitions {
             {}
         };
         tokio::select! {
-            is_answering = self.parts.cluster.control.is_answering(&peer) => is_answering,
+            is_answering = self.parts.control.is_answering(&peer) => is_answering,
             () = replaced => false,
         }
     }
 
     /// The partition of an agent, by the cluster's directory.
     pub fn partition_of(&self, agent: &Address) -> Option<PartitionId> {
-        self.parts.gateway.partition_of(agent)
+        self.gateway.partition_of(agent)
     }
 
     /// Whether this node runs the agents of a partition.
     pub fn leads(&self, partition: PartitionId) -> bool {
-        self.parts
-            .gateway
+        self.gateway
             .home_of(partition)
             .is_some_and(|home| home.is_open())
     }
@@ -191,7 +170,7 @@ impl Partitions {
         const ELECTION_MAX: Duration = Duration::from_secs(4);
         let used = self.used();
         let is_unreached =
-            |id: &&PartitionId| self.parts.gateway.time_without_leader(**id) > Some(ELECTION_MAX);
+            |id: &&PartitionId| self.gateway.time_without_leader(**id) > Some(ELECTION_MAX);
         (used.len(), used.iter().filter(is_unreached).count())
     }
 
@@ -273,7 +252,7 @@ impl Host for Partitions {
     }
 
     fn set_leader(&self, partition: PartitionId, leader: Option<Name>) {
-        self.parts.gateway.set_leader(partition, leader);
+        self.gateway.set_leader(partition, leader);
     }
 
     fn prepare(&self, partition: PartitionId, programs: HashSet<Digest>) -> BoxFuture<'_, bool> {
@@ -290,18 +269,18 @@ impl Host for Partitions {
     }
 
     fn has_locked_secrets(&self) -> bool {
-        self.parts.external.has_locked_secrets()
+        self.parts.runtime.has_locked_secrets()
     }
 
     fn lacks_secret(&self, ledger: &StoredLedger) -> bool {
         let agents = ledger.agents().unwrap_or_default();
         agents
             .iter()
-            .any(|agent| self.parts.external.may_lack_secret(agent))
+            .any(|agent| self.parts.runtime.may_lack_secret(agent))
     }
 
     fn is_calling_out(&self, partition: PartitionId) -> bool {
-        self.parts.external.is_calling(partition)
+        self.parts.runtime.is_calling(partition)
     }
 
     fn refuse(&self, messages: Vec<Carried>) {
@@ -309,7 +288,7 @@ impl Host for Partitions {
             let Carried::Message(message) = one else {
                 continue;
             };
-            self.parts.gateway.refuse_carried(
+            self.gateway.refuse_carried(
                 &message.envelope,
                 "the message is not durable, and was not handled",
             );

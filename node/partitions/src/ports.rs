@@ -1,4 +1,4 @@
-//! What the service of copies needs: the cluster, a disk, and a host that runs agents.
+//! What the service of copies needs: the cluster, a disk, and a host that runs agents. And what that host needs: a runtime for programs.
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use caxton_actors::ports::{Carried, Digest, PartitionId};
+use caxton_actors::ports::{AgentRecord, Carried, Digest, PartitionId, Version};
 use caxton_capabilities::Name;
 use caxton_consensus::Journal;
 use caxton_metadata::{Change, CommitError, Row};
@@ -165,4 +165,23 @@ pub trait Agents: Send + Sync + 'static {
     fn release(&self, force: bool) -> BoxFuture<'_, bool>;
     /// The messages that the stopped agents have left.
     fn take_carried(&self) -> Vec<Carried>;
+}
+
+/// The programs of this node, and their calls to servers outside the cluster.
+pub trait Runtime: Send + Sync + 'static {
+    fn is_stored(&self, program: Digest) -> bool;
+    /// Makes a program ready to run. `fetch` is awaited only if its file is missing or damaged.
+    fn prepare<'a>(
+        &'a self,
+        program: Digest,
+        fetch: BoxFuture<'a, Result<Vec<u8>, String>>,
+    ) -> BoxFuture<'a, Result<(), String>>;
+    /// The memory that an instance of the version may have, in bytes.
+    fn memory_limit(&self, version: &Version) -> u64;
+    /// As [`Host::has_locked_secrets`].
+    fn has_locked_secrets(&self) -> bool;
+    /// Whether an agent needs such a secret.
+    fn may_lack_secret(&self, agent: &AgentRecord) -> bool;
+    /// As [`Host::is_calling_out`].
+    fn is_calling(&self, partition: PartitionId) -> bool;
 }

@@ -6,10 +6,13 @@ use std::{
     time::Duration,
 };
 
-use caxton_actors::ports::{Digest, PartitionId};
+use caxton_actors::{
+    blocking::spawn_blocking,
+    ports::{Digest, PartitionId},
+};
 use caxton_capabilities::Name;
 use futures_util::future::join_all;
-use tokio::{task::spawn_blocking, time::Instant};
+use tokio::time::Instant;
 
 use crate::{
     calls::{HostCall, PROGRAM, PartitionError},
@@ -84,8 +87,14 @@ impl Partitions {
             return self.stored_program(program).await.ok();
         }
         let call = PROGRAM.with_answer_bytes_max(self.parts.program_bytes_max);
-        let (mesh, node) = (&self.parts.cluster.mesh, node.as_str().into());
-        Some(mesh.call(&node, call, program, FETCH_TIMEOUT).await.ok()?.0)
+        let (control, node) = (&self.parts.control, node.as_str().into());
+        Some(
+            control
+                .call(&node, call, program, FETCH_TIMEOUT)
+                .await
+                .ok()?
+                .0,
+        )
     }
 
     /// Makes a program ready to run on this node. A missing or damaged file is fetched, first from `source`.
@@ -95,22 +104,15 @@ impl Partitions {
         program: Digest,
         source: Option<&Name>,
     ) -> Result<(), String> {
-        let (wasm, layout) = (&self.parts.wasm, self.service.layout());
-        let _arriving = wasm.arrivals.lock(program).await;
-        if wasm.is_stored(program) && wasm.program(program).await.is_ok() {
-            return Ok(());
-        }
+        let layout = self.service.layout();
         let first = |node: &Name| {
             source.map_or_else(|| layout.has_copy(partition, node), |source| source == node)
         };
-        let bytes = self
-            .fetch(program, first)
-            .await
-            .ok_or_else(|| format!("no node has the program {program}"))?;
-        wasm.upload(bytes.into())
-            .await
-            .map(drop)
-            .map_err(|error| error.to_string())
+        let fetch = async {
+            let bytes = self.fetch(program, first).await;
+            bytes.ok_or_else(|| format!("no node has the program {program}"))
+        };
+        self.parts.runtime.prepare(program, Box::pin(fetch)).await
     }
 
     /// Returns when all running nodes with a copy of the partition have compiled a program. Those must be a majority.

@@ -182,7 +182,7 @@ impl Partitions {
         let call = call.authorize(from, &self.service.layout(), |agent| self.entry(agent).0)?;
         let (change, holder) = match call {
             AuthorizedCall::Query(query) => {
-                let answer = self.parts.gateway.answer_for_shards(query).await;
+                let answer = self.gateway.answer_for_shards(query).await;
                 return Ok(encode(&answer.map_err(text)?, &[]));
             }
             AuthorizedCall::Change(change, holder) => (change, holder),
@@ -209,11 +209,7 @@ impl Partitions {
             }
             (None, _) => return Err("only its own node pins the shards of an agent".to_owned()),
         }
-        self.parts
-            .registry
-            .change_shards(*change)
-            .await
-            .map_err(text)?;
+        self.registry.change_shards(*change).await.map_err(text)?;
         Ok(Vec::new())
     }
 }

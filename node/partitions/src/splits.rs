@@ -159,7 +159,7 @@ impl Partitions {
 
     /// The number of shards in a ledger whose agents are in partitions.
     pub(crate) fn movable_shards(&self, ledger: Option<PartitionId>) -> usize {
-        let ports = self.parts.gateway.routes().units();
+        let ports = self.gateway.routes().units();
         let shards = ports
             .iter()
             .filter(|port| port.address.shard.is_some() && port.home.partition() == ledger);
@@ -260,7 +260,7 @@ impl Partitions {
     ) -> Result<Vec<AgentRecord>, LedgerError> {
         let (ledger, before) = (&source.ledger, senders_of_unsent(&source.ledger).await?);
         let idle = batch.iter().map(async |record| {
-            let port = self.parts.gateway.routes().get(&record.address)?;
+            let port = self.gateway.routes().get(&record.address)?;
             let actors = port.active_entity_ports().into_iter().chain([port]);
             let paused = actors.map(|actor| async move { drop(actor.between_reactions().await) });
             timeout(BUSY_AFTER, join_all(paused)).await.ok().map(drop)

@@ -60,7 +60,7 @@ impl Partitions {
                 || (!staged.is_leaving && now_ms.saturating_sub(staged.since_ms) > STAGED_MS_MAX);
             match (owner, staged.record.clone()) {
                 (Owner::Here, Some(mut record)) => {
-                    let adopted = self.parts.gateway.adopt_token(&source.home, &mut record);
+                    let adopted = self.gateway.adopt_token(&source.home, &mut record);
                     adopted.map_err(PartitionError::Conflict)?;
                     record.sequence = source.ledger.promote(&record).await?;
                     Ok((Some(record), false))
@@ -90,7 +90,7 @@ impl Partitions {
             Placed::Fixed.write(&source.ledger, &record.address).await?;
             if source.ledger.partition().is_none() {
                 // So that a restored disk does not revive the agent after its removal from the partition.
-                let entries = OwnEntries(Arc::clone(&self.parts.directory));
+                let entries = OwnEntries(Arc::clone(&self.directory));
                 // A staged record has no sequence, which would mean that it was never stored.
                 let stored = AgentRecord {
                     sequence: 1,
@@ -100,7 +100,7 @@ impl Partitions {
             }
         }
         // A backup must find each agent in some ledger.
-        let _running = self.parts.gateway.outboxes_running().await;
+        let _running = self.gateway.outboxes_running().await;
         Ok(source.ledger.discard(staged.id, staged.attempt).await?)
     }
 
@@ -137,10 +137,9 @@ impl Partitions {
             let confirmed = self.service.cluster().commit(unchanged).await;
             confirmed.map_err(|error| PartitionError::Unavailable(error.to_string()))?;
         }
-        let port = self.parts.gateway.routes().get(agent);
+        let port = self.gateway.routes().get(agent);
         if port.is_some_and(|port| Arc::ptr_eq(&port.home, &source.home)) {
-            self.parts
-                .registry
+            self.registry
                 .withdraw(agent.clone(), async { true })
                 .await?;
         }
@@ -167,10 +166,10 @@ impl Partitions {
         let agents: Vec<_> = staged.filter_map(|one| Some(one.record?.address)).collect();
         // The partition is not known, and does not matter: this only keeps the entries.
         let unknown = Some(PartitionId(0));
-        (agents.iter()).for_each(|agent| self.parts.directory.set_moving(agent, unknown));
+        (agents.iter()).for_each(|agent| self.directory.set_moving(agent, unknown));
         let (partitions, source) = (Arc::clone(self), self.pinned());
         self.service.spawn(async move {
-            partitions.parts.registry.loaded().await;
+            partitions.registry.loaded().await;
             let staging = source.staging.lock().await;
             let leaving = Leaving::new(&partitions, agents, unknown);
             partitions.settle_all(&source).await;
@@ -181,10 +180,7 @@ impl Partitions {
     }
 
     async fn discard_revived_pinned(self: &Arc<Self>, source: &Source) {
-        let (routes, mut revision) = (
-            self.parts.gateway.routes(),
-            self.service.cluster().revision(),
-        );
+        let (routes, mut revision) = (self.gateway.routes(), self.service.cluster().revision());
         loop {
             revision.mark_unchanged();
             let mut pinned = routes.in_home(&source.home);

@@ -1,4 +1,4 @@
-//! Moves agents from one ledger into a partition. It knows only the ports, so it can be simulated.
+//! Moves agents from one ledger into a partition. It knows only the ports.
 //!
 //! ```text
 //!   directory    entry: here ──rewritten──▶ here, at revision N ───────────── if still at N ──▶ there
@@ -11,13 +11,16 @@
 
 use std::collections::BTreeMap;
 
-use caxton_actors::ports::{AgentRecord, LedgerError, PartitionId};
+use caxton_actors::{
+    blocking::spawn_blocking,
+    ports::{AgentRecord, LedgerError, PartitionId},
+};
 use caxton_capabilities::{Address, AgentId};
 use caxton_metadata::{AgentRow, Change};
 use caxton_store::{AgentPart, Departure, PartSink, StagedAgent, StoredLedger, UNNUMBERED};
 use futures_util::future::{BoxFuture, try_join_all};
 use serde::{Deserialize, Serialize};
-use tokio::{sync::mpsc, task::spawn_blocking};
+use tokio::sync::mpsc;
 
 use crate::{calls::PartitionError, entries::row_name, ports::Cluster};
 

@@ -103,9 +103,15 @@ impl Group<'_> {
         if writes.is_empty() {
             return Ok(());
         }
+        let mut keys = usage.before.keys;
         for (key, value) in writes {
-            self.put_key(&kv_key(agent, key), value.as_deref())?;
+            let existed = self.put_key(&kv_key(agent, key), value.as_deref())?;
+            keys = (keys + u64::from(value.is_some())).saturating_sub(existed.into());
         }
+        self.require(
+            keys == usage.after.keys,
+            "the usage of an agent counts each of its keys",
+        );
         // The keys of an entity are counted with the totals of its shard.
         if !is_entity(agent) {
             self.count_state(agent, usage.before.bytes, usage.after.bytes)?;
@@ -113,8 +119,8 @@ impl Group<'_> {
         self.put_usage(agent, usage.after)
     }
 
-    /// Writes or deletes a row of `kv`, with its row in the index. Nothing else may change that table.
-    pub(super) fn put_key(&mut self, key: &Vec<u8>, value: Option<&[u8]>) -> Applied<()> {
+    /// Writes or deletes a row of `kv`, with its row in the index. Nothing else may change that table. Returns whether it existed.
+    pub(super) fn put_key(&mut self, key: &Vec<u8>, value: Option<&[u8]>) -> Applied<bool> {
         let existed = match value {
             Some(value) => self.kv.insert(key, &value_row(value))?.is_some(),
             None => self.kv.remove(key)?.is_some(),
@@ -129,7 +135,7 @@ impl Group<'_> {
                 self.meta.insert(&name, &[])?;
             }
         }
-        Ok(())
+        Ok(existed)
     }
 
     /// The digest of a key's value, if it has one.

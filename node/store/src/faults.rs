@@ -7,6 +7,7 @@
 mod early;
 mod failing_disk;
 mod full_disk;
+mod invariants;
 mod parts;
 mod saving;
 

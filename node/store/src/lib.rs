@@ -10,6 +10,7 @@
 //!   that the database does not contain yet.
 //! - `transaction`: the tables of a group; `messages`, `agent_keys`, `usage`, `letters`: the changes of each operation to them;
 //!   `expiry`: deletes old message ids; `removed`: messages in flight to an agent that was removed.
+//! - [`invariants`]: assertions, and what follows from a broken one.
 //! - `totals`: what each tenant stores in a ledger, and the size of each queue; `meter`: the sum over all ledgers of a node.
 //! - `restored`: which remembered ids a restore makes void.
 //! - `entities`: the records and indexes of entities; `index`: finds keys without their agent or entity.
@@ -19,6 +20,7 @@
 //! - `upgrade`: the migrations of a ledger.
 //! - `recent`: the tables, with the rows that are in the log and in memory but not in the database yet.
 //! - `read`, `read_letters`: read them; `file`: creates and opens `node.redb`; `medium`: where it and its log are;
+//!   `volume`: a medium of the simulation;
 //!   `backend`: a database in a file that may be encrypted;
 //!   `opening`: progress while it is opened; `flush`: repeats failed flushes; `checksums`: detects blocks that changed on
 //!   the disk; `saved_checksums`: keeps these checksums across restarts; `writeback`: divides a large flush.
@@ -64,6 +66,7 @@ mod fuzz_row;
 mod handle;
 pub mod history;
 mod index;
+pub mod invariants;
 mod keys;
 mod ledger;
 mod letters;
@@ -98,6 +101,7 @@ mod transaction;
 mod uncommitted;
 mod upgrade;
 mod usage;
+mod volume;
 mod writeback;
 mod writer;
 
@@ -107,7 +111,7 @@ mod faults;
 mod tests;
 
 pub use agent_parts::AgentPart;
-pub use caxton_actors::ports::PartitionId;
+pub use caxton_actors::{blocking, ports::PartitionId};
 pub use check::{Report, check};
 pub use dead_letters::{
     DeadLetterCursor, DeadLetterFilter, DeadLetterScan, FoundLetter, Replayed, ScanCursor,
@@ -128,3 +132,4 @@ pub use programs::ProgramError;
 pub use read::{KvEntry, KvUsage, MessageState};
 pub use sealing::{Sealing, TenantKeys};
 pub use store::{CollectError, KEY_BYTES_MAX, Store, UNUSED_KEPT};
+pub use volume::{OpenVolume, Volume};

@@ -29,6 +29,7 @@ use tokio::time::Instant;
 use super::{
     changes::ApplyError,
     file::storage,
+    invariants::BrokenInvariant,
     log::{GroupId, Log, LogError, Record},
     medium::Medium,
     meter::MeteredLedger,
@@ -193,6 +194,7 @@ impl Local {
                 Ok(!sealed.entry.is_empty())
             }
             Ok(Err(Refusal::Log(error))) => Err(self.refuse(refusal(&error))),
+            Ok(Err(Refusal::Broken(broken))) => Err(self.refuse(broken.to_string().into())),
             Ok(Err(Refusal::Database(error))) => Err(self.recover(&error)),
             Err(_) => Err(self.fail("internal error")),
         }
@@ -233,6 +235,7 @@ impl Local {
         let mut uncommitted = shared.queue.uncommitted.lock();
         let sealed = shared.with_open(|open| uncommitted.seal(&open.tables, reserve, jobs))?;
         drop(uncommitted);
+        let sealed = sealed.map_err(Refusal::Broken)?;
         if sealed.entry.is_empty() {
             return Ok(sealed);
         }
@@ -257,6 +260,7 @@ enum Refusal {
     Log(LogError),
     /// The database failed before that.
     Database(StorageError),
+    Broken(BrokenInvariant),
 }
 
 impl From<StorageError> for Refusal {

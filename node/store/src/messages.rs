@@ -150,7 +150,7 @@ impl Group<'_> {
                     sequence,
                     ..
                 }) if of == *agent => {
-                    self.remove_pending(&pending_key(agent, sequence))?;
+                    self.take_out(agent, sequence)?;
                     self.put_letter(letter)?;
                     Ok(true)
                 }
@@ -161,6 +161,13 @@ impl Group<'_> {
                 }
             },
         }
+    }
+
+    /// Removes a message from the queue that its row names.
+    fn take_out(&mut self, queue: &IdKey, sequence: u64) -> Applied<()> {
+        let was_there = self.remove_pending(&pending_key(queue, sequence))?;
+        self.require(was_there, "a pending message is in its queue");
+        Ok(())
     }
 
     fn mark_done(&mut self, agent: &IdKey, id: &IdKey) -> Applied<bool> {
@@ -180,7 +187,7 @@ impl Group<'_> {
                 sequence,
                 ..
             }) if of == *agent => {
-                self.remove_pending(&pending_key(agent, sequence))?;
+                self.take_out(agent, sequence)?;
                 self.settled_now.push(*id);
                 self.take_sequence();
                 Ok(true)

@@ -57,24 +57,28 @@ fn index_row(key: &PairKey, row: &[u8]) -> Option<String> {
 impl Group<'_> {
     /// Adds a message to those that wait for an agent, or in an outbox. Only this and [`Self::remove_pending`] may change that table.
     pub(super) fn put_pending(&mut self, key: &PairKey, row: &[u8]) -> Result<(), StorageError> {
-        let before = self.pending.insert(key, row)?;
-        let before = before.as_ref().map(|before| before.value());
-        (self.totals).replace(CountedTable::Pending, key, before, Some(row));
+        let is_new = self.pending.insert(key, row)?.is_none();
+        self.require(
+            is_new,
+            "no message takes the place of another one in a queue",
+        );
+        (self.totals).replace(CountedTable::Pending, key, None, Some(row));
         if let Some(name) = index_row(key, row) {
             self.meta.insert(&name, &[])?;
         }
         Ok(())
     }
 
-    pub(super) fn remove_pending(&mut self, key: &PairKey) -> Result<(), StorageError> {
+    /// Returns whether there was such a row.
+    pub(super) fn remove_pending(&mut self, key: &PairKey) -> Result<bool, StorageError> {
         let Some(row) = self.pending.remove(key)? else {
-            return Ok(());
+            return Ok(false);
         };
         (self.totals).replace(CountedTable::Pending, key, Some(row.value()), None);
         if let Some(name) = index_row(key, row.value()) {
             self.meta.remove(&name)?;
         }
-        Ok(())
+        Ok(true)
     }
 }
 

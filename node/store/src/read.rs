@@ -14,6 +14,7 @@ use redb::StorageError;
 use super::{
     file::damage,
     handle::StoredLedger,
+    invariants::require,
     letters::REMOVED_KIND,
     recent::{Draft, Drafts, Excerpt, Keys, Lookup, Order, Table, TableKey, Tables},
     request_row::RequestRow,
@@ -409,9 +410,16 @@ impl Reader<'_> {
         let all =
             self.select(|tables| tables.agents.excerpt(keys, Order::Ascending, usize::MAX))?;
         for row in all.rows()? {
-            let (_, row) = row?;
+            let (key, row) = row?;
             let (sequence, row) = split_stamp("agents", row.value())?;
             let record = super::agent_row::decode_agent(row)?;
+            require(
+                key == agent_key(record.id),
+                "the record of an agent is stored under its id",
+            )
+            .map_err(|broken| {
+                ReadError::Ledger(LedgerError::Unreadable(broken.to_string().into()))
+            })?;
             agents.push(AgentRecord { sequence, ..record });
         }
         agents.sort_by(|one, other| one.address.cmp(&other.address));

@@ -124,6 +124,26 @@ impl Store {
         options: Options,
         clock: Arc<dyn Clock>,
     ) -> Result<Self, OpenStoreError> {
+        let saver = Saver::start(Arc::clone(&medium)).map_err(OpenStoreError::Thread)?;
+        let (mut store, writer, storage) =
+            Self::open_without_writer(medium, saver, folder, path, options, clock)?;
+        let thread = thread::Builder::new()
+            .name("caxton-store".into())
+            .spawn(move || write(writer, storage))
+            .map_err(OpenStoreError::Thread)?;
+        store.thread = Mutex::new(Some(thread));
+        Ok(store)
+    }
+
+    /// Opens a store, and returns its writer for the caller to run.
+    pub(super) fn open_without_writer(
+        medium: Arc<dyn Medium>,
+        saver: Saver,
+        folder: &Path,
+        path: PathBuf,
+        options: Options,
+        clock: Arc<dyn Clock>,
+    ) -> Result<(Self, Writer, Local), OpenStoreError> {
         let (complete, log) = replay::open(&path, medium.as_ref())?;
         let counters = complete.counters;
         let programs = ProgramFolder::open(folder).map_err(|source| OpenStoreError::Folder {
@@ -144,7 +164,7 @@ impl Store {
         });
         let storage = Local {
             shared: Arc::clone(&shared),
-            saver: Saver::start(Arc::clone(&medium)).map_err(OpenStoreError::Thread)?,
+            saver,
             medium,
             log: log.clone(),
             unsaved: Unsaved::opened(complete.unsaved),
@@ -155,19 +175,16 @@ impl Store {
             is_from_reserve: false,
             free_pages: FreePages::default(),
         };
-        let thread = thread::Builder::new()
-            .name("caxton-store".into())
-            .spawn(move || write(writer, storage))
-            .map_err(OpenStoreError::Thread)?;
-        Ok(Self {
+        let store = Self {
             ledger: StoredLedger::new(Source::Node(Arc::clone(&shared))),
             shared,
             log,
-            thread: Mutex::new(Some(thread)),
+            thread: Mutex::default(),
             programs,
             path,
             clock,
-        })
+        };
+        Ok((store, writer, storage))
     }
 
     /// Whether another process has the store in `folder` open.

@@ -14,6 +14,7 @@ use redb::StorageError;
 
 use super::{
     file::{damaged, read_counters},
+    invariants::{self, BrokenInvariant},
     keys::KvExpected,
     recent::{Drafts, LoggedTable, Tables},
     removed::IdSet,
@@ -172,6 +173,7 @@ pub(super) struct Transaction {
     settled_now: Vec<IdKey>,
     totals: Totals,
     changed: bool,
+    broken: Option<BrokenInvariant>,
 }
 
 impl Transaction {
@@ -188,6 +190,7 @@ impl Transaction {
             settled_now: Vec::new(),
             totals: Totals::of(tables)?,
             changed: false,
+            broken: None,
         })
     }
 
@@ -197,6 +200,11 @@ impl Transaction {
 
     pub(super) const fn next_sequence(&self) -> u64 {
         self.counters.next_sequence
+    }
+
+    /// The first invariant that an operation has broken. Its entry MUST NOT be committed then.
+    pub(super) const fn broken(&self) -> Option<BrokenInvariant> {
+        self.broken
     }
 
     /// Whether further entries are needed to count the rows of an earlier release.
@@ -237,6 +245,7 @@ impl Transaction {
             now_ms: context.now_ms,
             clock: context.clock,
             changed: self.changed,
+            broken: &mut self.broken,
             reserve: context.reserve,
         };
         let result = work(&mut group);
@@ -307,11 +316,19 @@ pub(super) struct Group<'txn> {
     pub(super) clock: &'txn dyn Clock,
     /// Whether there is anything to commit.
     pub(super) changed: bool,
+    broken: &'txn mut Option<BrokenInvariant>,
     /// Set if the group uses the reserve of a full disk: the bytes of messages that one operation may turn into dead letters.
     pub(super) reserve: Option<usize>,
 }
 
 impl Group<'_> {
+    /// Asserts an invariant. The operation goes on, but its entry is not committed unless that holds.
+    pub(super) fn require(&mut self, holds: bool, invariant: &'static str) {
+        if let Err(broken) = invariants::require(holds, invariant) {
+            self.broken.get_or_insert(broken);
+        }
+    }
+
     /// Returns an error on a full disk, whose reserve is not for the data of agents.
     pub(super) fn refuse_on_full_disk(&self) -> Applied<()> {
         if self.reserve.is_some() {

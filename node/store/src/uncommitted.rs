@@ -30,6 +30,7 @@ use redb::StorageError;
 use tokio::sync::oneshot;
 
 use super::{
+    invariants::BrokenInvariant,
     queue::Job,
     recent::{Drafts, Tables},
     removed::IdSet,
@@ -284,11 +285,17 @@ impl Locked<'_> {
         tables: &Tables,
         reserve: Option<usize>,
         jobs: &mut [Box<dyn Job>],
-    ) -> Result<Sealed, StorageError> {
+    ) -> Result<Result<Sealed, BrokenInvariant>, StorageError> {
         let bytes = jobs.iter().map(|job| job.bytes()).sum();
-        self.seal_with(tables, reserve, bytes, |group| {
+        let sealed = self.seal_with(tables, reserve, bytes, |group| {
             jobs.iter_mut().try_for_each(|job| job.apply(group))
-        })
+        })?;
+        let broken = self
+            .state
+            .transaction
+            .as_ref()
+            .and_then(Transaction::broken);
+        Ok(broken.map_or(Ok(sealed), Err))
     }
 
     /// [`Self::seal`] for any `work` that writes about `bytes`.

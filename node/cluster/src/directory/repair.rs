@@ -6,12 +6,13 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use caxton_actors::{
+    blocking::spawn_blocking,
     gateway::Gateway,
     ports::{AgentRecord, Ledger, remote::DirectoryError},
 };
 use caxton_capabilities::{Address, AgentId};
 use caxton_metadata::{AGENTS, AgentRow, Change, Cursor, Row};
-use tokio::{task::spawn_blocking, time::sleep};
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::{Directory, index::Place, member_of, removals::REMOVED};

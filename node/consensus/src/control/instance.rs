@@ -2,8 +2,11 @@
 
 use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
 
-use caxton_store::log::{GroupId, Log};
-use tokio::{task::spawn_blocking, time::sleep};
+use caxton_store::{
+    blocking::spawn_blocking,
+    log::{GroupId, Log},
+};
+use tokio::time::sleep;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{

@@ -5,11 +5,11 @@ use std::{collections::BTreeSet, fmt, io, sync::Arc, time::Duration};
 
 use caxton_store::{
     PartitionId,
+    blocking::spawn_blocking,
     copies::{Copies, CopyError, CopyRows},
     log::{GroupId, GroupLog},
 };
 use openraft::vote::RaftLeaderId as _;
-use tokio::task::spawn_blocking;
 
 use super::{
     REQUEST_BYTES_MAX,

@@ -11,6 +11,7 @@ use std::{
 use caxton_store::{
     RowParts,
     copies::{self, CopyRows, Head},
+    invariants::require,
 };
 use openraft::EntryPayload;
 
@@ -86,6 +87,10 @@ impl State for Rows {
     /// The result is [`APPLIED`] if the entry was made in its term.
     fn apply(&self, entry: &Entry) -> io::Result<Vec<u8>> {
         let mut position = self.lock_position();
+        let is_next =
+            (position.last_log_id).is_none_or(|last| last.index() + 1 == entry.log_id.index());
+        require(is_next, "a replica applies each entry once, and in order")
+            .map_err(io::Error::other)?;
         position.last_log_id = Some(entry.log_id);
         if let EntryPayload::Membership(members) = &entry.payload {
             position.last_membership = Membership::new(Some(entry.log_id), members.clone());

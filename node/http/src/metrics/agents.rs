@@ -263,6 +263,11 @@ fn calls(app: &App, registry: &mut Registry) {
     ] {
         registry.register(name, help, counter_of(total.load(Ordering::Relaxed)));
     }
+    registry.register(
+        "caxton_broken_invariants",
+        "Assertions of the store that have failed",
+        counter_of(caxton_store::invariants::broken_count()),
+    );
 }
 
 /// Restarts of the node's own actors, and of all agents together: a series for each agent would be too many.

@@ -79,6 +79,16 @@ impl<Q: Payload, A: Payload> Call<Q, A> {
         self.kind
     }
 
+    /// The same call, for a request that is encoded already.
+    #[must_use]
+    pub const fn raw(self) -> Call<Raw, Raw> {
+        Call {
+            kind: self.kind,
+            answer_bytes_max: self.answer_bytes_max,
+            types: PhantomData,
+        }
+    }
+
     /// The same call, for a caller that accepts less than the kind permits.
     #[must_use]
     pub fn with_answer_bytes_max(mut self, bytes: usize) -> Self {

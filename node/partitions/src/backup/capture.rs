@@ -9,6 +9,7 @@ use std::{
 };
 
 use caxton_actors::{
+    blocking::spawn_blocking,
     gateway::OutboxPause,
     ports::{Digest, LedgerError, PartitionId, unix_ms},
 };
@@ -18,7 +19,6 @@ use futures_util::{Stream, future::join_all, stream};
 use serde::{Deserialize, Serialize};
 use tokio::{
     sync::mpsc,
-    task::spawn_blocking,
     time::{Instant, sleep},
 };
 
@@ -96,7 +96,7 @@ impl Partitions {
         match call {
             CaptureCall::Pause(id) => {
                 locked(&self.capture).take();
-                let pause = Some(self.parts.gateway.pause_outboxes().await);
+                let pause = Some(self.gateway.pause_outboxes().await);
                 *locked(&self.capture) = Some(Capture {
                     id,
                     pause,
@@ -169,8 +169,8 @@ impl Partitions {
                 .await
                 .map_err(|error| failed(node, error));
         }
-        let (mesh, member) = (&self.parts.cluster.mesh, node.as_str().into());
-        let rows = mesh
+        let (control, member) = (&self.parts.control, node.as_str().into());
+        let rows = control
             .call(&member, BACKUP_ROWS, (id, source), PAUSE_MAX)
             .await;
         rows.map(|rows| rows.0).map_err(|error| failed(node, error))
@@ -269,7 +269,7 @@ impl Partitions {
         let only = only.map_err(|_locked| {
             PartitionError::Conflict("another backup is being taken".to_owned())
         })?;
-        let files = self.parts.cluster.control.list(caxton_cluster::ca::FILES);
+        let files = self.parts.control.list(caxton_cluster::ca::FILES);
         let authority = with_ca.item(&files).map_err(PartitionError::Conflict)?;
         let has_ca = authority.is_some();
         let (items, mut taken) = mpsc::channel(1);
@@ -323,10 +323,7 @@ impl Partitions {
             }
             sleep(LEADER_WITHIN / 16).await;
         };
-        let (control, members) = (
-            &self.parts.cluster.control,
-            self.service.cluster().members(),
-        );
+        let (control, members) = (&self.parts.control, self.service.cluster().members());
         let pinned: BTreeSet<Name> = self
             .entries("")
             .filter_map(|(_, row, _)| row.node.parse().ok())

@@ -168,7 +168,7 @@ impl Partitions {
             is_dry_run,
         } = import;
         let id = address.entity.clone().ok_or("the step names no entity")?;
-        let gateway = &self.parts.gateway;
+        let gateway = &self.gateway;
         let shard = gateway.routes().get(&address);
         let shard = shard
             .filter(|port| port.home.is_open())

@@ -114,7 +114,7 @@ impl Partitions {
     /// Performs a step of a restore.
     pub async fn restore(self: &Arc<Self>, step: &[u8]) -> Result<Restored, PartitionError> {
         let (step, rest) = decode(step).map_err(PartitionError::Invalid)?;
-        let own = group_id(self.parts.cluster.control.group());
+        let own = group_id(self.parts.control.group());
         match step {
             Step::Access(group, wanted, is_dry_run) => Ok(Restored::Access {
                 backup: export(rest)?,

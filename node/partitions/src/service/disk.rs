@@ -8,11 +8,9 @@ use std::{
     time::Duration,
 };
 
+use caxton_actors::blocking::spawn_blocking;
 use caxton_metadata::{Change, DiskRow};
-use tokio::{
-    task::spawn_blocking,
-    time::{sleep, timeout},
-};
+use tokio::time::{sleep, timeout};
 
 use super::{handle::CopyService, session::Session};
 use crate::{

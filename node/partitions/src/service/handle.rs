@@ -12,7 +12,7 @@ use std::{
 use arc_swap::{ArcSwap, ArcSwapOption};
 use caxton_actors::ports::{Clock, Digest, PartitionId};
 use caxton_capabilities::Name;
-use caxton_store::{Options, StoredLedger};
+use caxton_store::{Options, StoredLedger, copies::CopyRows};
 use tokio::{sync::watch, time::Instant};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -191,6 +191,12 @@ impl CopyService {
             .iter()
             .filter_map(|copy| copy.ledger())
             .collect()
+    }
+
+    /// The rows of all copies, whether they lead or not.
+    pub fn rows(&self) -> Vec<Arc<CopyRows>> {
+        let copies = self.copies().into_iter();
+        copies.map(|copy| Arc::clone(&copy.rows)).collect()
     }
 
     /// The programs that the copies use; `None` if they cannot be read now.

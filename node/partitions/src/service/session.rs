@@ -12,7 +12,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use caxton_actors::ports::PartitionId;
+use caxton_actors::{blocking::spawn_blocking, ports::PartitionId};
 use caxton_consensus::{
     Journal, VoterId,
     partition::{self, OpenReplicaError, ReplicaParts, retire},
@@ -23,7 +23,7 @@ use caxton_store::{
     log::{GroupId, GroupLog, LogError, Record},
 };
 use futures_util::future::join_all;
-use tokio::{sync::Notify, task::spawn_blocking, time::sleep};
+use tokio::{sync::Notify, time::sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::{

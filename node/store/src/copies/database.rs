@@ -157,7 +157,7 @@ impl fmt::Debug for Copies {
 }
 
 impl Copies {
-    pub(super) fn new(database: Database, meter: Arc<StorageMeter>) -> Result<Self, StorageError> {
+    pub(crate) fn new(database: Database, meter: Arc<StorageMeter>) -> Result<Self, StorageError> {
         Self::load(Arc::new(Shared {
             database,
             writing: Mutex::default(),
@@ -191,14 +191,6 @@ impl Copies {
             shared,
             copies: Mutex::new(copies),
         })
-    }
-
-    /// The copies as they were saved last, as after a crash. This handle and its copies MUST NOT be used afterwards.
-    ///
-    /// # Errors
-    /// The database has failed.
-    pub fn as_saved(&self) -> Result<Self, CopyError> {
-        Ok(Self::load(Arc::clone(&self.shared))?)
     }
 
     fn copies(&self) -> MutexGuard<'_, BTreeMap<PartitionId, Arc<CopyRows>>> {

@@ -7,7 +7,7 @@ use std::{
 };
 
 use caxton_files::DataFile;
-use redb::{Builder, CompactionMode, DatabaseError, backends::InMemoryBackend};
+use redb::{Builder, CompactionMode, DatabaseError};
 
 use super::{Copies, CopyError};
 use crate::{
@@ -73,15 +73,6 @@ impl CopiesFile {
 }
 
 impl Copies {
-    /// An empty database in memory.
-    ///
-    /// # Errors
-    /// The database cannot be created.
-    pub fn in_memory() -> Result<Self, CopyError> {
-        let database = Builder::new().create_with_backend(InMemoryBackend::new());
-        Ok(Self::new(database.map_err(file::storage)?, Arc::default())?)
-    }
-
     /// An empty database in a file that is only used while it is open.
     ///
     /// # Errors

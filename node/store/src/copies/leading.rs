@@ -1,9 +1,10 @@
 //! The storage of a partition's ledger on its leader: passes its entries to the replicas.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use caxton_actors::ports::{Clock, LedgerError, PartitionId};
 use futures_util::future::BoxFuture;
+use tokio::time::sleep;
 
 use super::{
     CopyError, CopyRows,
@@ -11,11 +12,13 @@ use super::{
 };
 use crate::{
     handle::{Source, StoredLedger},
+    invariants::{BrokenInvariant, require},
     meter::StorageMeter,
     options::Options,
     queue::{Job, Queue},
     recent::Tables,
-    uncommitted::Uncommitted,
+    transaction::Counters,
+    uncommitted::{Sealed, Uncommitted},
     writer::Storage,
 };
 
@@ -24,6 +27,9 @@ pub const ENTRY_BYTES_MAX: usize = 96 << 20;
 
 /// Bytes of dead letters that one operation can write to the reserve of a full disk.
 const RESERVE_LETTER_BYTES_MAX: usize = 1 << 20;
+
+/// The time between a broken invariant and the next leadership, which may break it again.
+const BROKEN_PAUSE: Duration = Duration::from_secs(1);
 
 /// Commits the entries of one leadership.
 pub trait Replication: Send + Sync + 'static {
@@ -95,8 +101,12 @@ impl CopyRows {
                 leading: &leading,
                 rounds: &leading.rows.shared.rounds,
                 place: None,
+                is_broken: false,
             };
             writer.run(&mut storage).await;
+            if storage.is_broken {
+                sleep(BROKEN_PAUSE).await;
+            }
         };
         (ledger, Box::pin(writing))
     }
@@ -107,6 +117,7 @@ struct Replicated<'a> {
     rounds: &'a Rounds,
     /// The place of the next entry.
     place: Option<Place<'a>>,
+    is_broken: bool,
 }
 
 impl Storage for Replicated<'_> {
@@ -119,9 +130,11 @@ impl Storage for Replicated<'_> {
 
     async fn commit(&mut self, jobs: &mut [Box<dyn Job>]) -> Result<bool, LedgerError> {
         let _place = self.place.take();
-        let (queue, replication) = (&self.leading.queue, &self.leading.replication);
+        let leading = self.leading;
+        let (queue, replication) = (&leading.queue, &leading.replication);
         // A failed database ends all copies of this node.
-        let entry = self.seal(jobs).map_err(|_failed| LedgerError::Deposed)?;
+        let sealed = self.seal(jobs).map_err(|_failed| LedgerError::Deposed)?;
+        let Sealed { entry, counters } = sealed.map_err(|broken| self.end(broken))?;
         if entry.len() > ENTRY_BYTES_MAX {
             let error = LedgerError::Quota {
                 what: "bytes in one reaction",
@@ -135,20 +148,38 @@ impl Storage for Replicated<'_> {
         if (has_changes || !replication.is_leased()) && !replication.commit(entry).await {
             return Err(LedgerError::Deposed);
         }
+        if has_changes && let Ok(applied) = Counters::of(&leading.rows.read().tables) {
+            // A later leader may have added entries since.
+            let is_applied = applied.groups >= counters.groups;
+            let applied = require(
+                is_applied,
+                "the rows of a leader have the entries that it has committed",
+            );
+            applied.map_err(|broken| self.end(broken))?;
+        }
         queue.uncommitted.commit();
         Ok(has_changes)
     }
 }
 
 impl Replicated<'_> {
+    /// The error that ends the leadership.
+    const fn end(&mut self, _broken: BrokenInvariant) -> LedgerError {
+        self.is_broken = true;
+        LedgerError::Deposed
+    }
+
     /// The entry with the early operations and these jobs; empty if they change nothing.
-    fn seal(&self, jobs: &mut [Box<dyn Job>]) -> Result<Vec<u8>, CopyError> {
+    fn seal(
+        &self,
+        jobs: &mut [Box<dyn Job>],
+    ) -> Result<Result<Sealed, BrokenInvariant>, CopyError> {
         let leading = self.leading;
         leading.rows.shared.guarded(|| {
             let reserve = leading.is_disk_short().then_some(RESERVE_LETTER_BYTES_MAX);
             let mut uncommitted = leading.queue.uncommitted.lock();
             let sealed = uncommitted.seal(&leading.rows.read().tables, reserve, jobs);
-            Ok(sealed?.entry)
+            Ok(sealed?)
         })
     }
 }

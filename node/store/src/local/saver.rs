@@ -1,11 +1,11 @@
 //! The thread that writes rows to the database, so that the ledger's writer can commit further groups meanwhile.
 
 use std::{
-    io,
+    io, mem,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{
         Arc,
-        mpsc::{Receiver, SyncSender, TryRecvError, sync_channel},
+        mpsc::{Receiver, TryRecvError, sync_channel},
     },
     thread,
 };
@@ -31,39 +31,53 @@ pub(super) struct Batch {
     pub(super) groups: Option<SavedGroups>,
 }
 
+/// Passes a write to the thread, or does it.
+type Begin = Box<dyn Fn(Batch, Arc<Database>) + Send>;
+
 /// Has at most one write under way. Its thread ends when it is dropped.
 pub(crate) struct Saver {
-    batches: SyncSender<(Batch, Arc<Database>)>,
+    begin: Begin,
     results: Receiver<Result<Batch, StorageError>>,
     is_busy: bool,
 }
 
 impl Saver {
-    pub(crate) fn start(medium: Arc<dyn Medium>) -> io::Result<Self> {
-        let (batches, waiting) = sync_channel::<(Batch, Arc<Database>)>(1);
+    /// A saver that writes on the thread of its caller.
+    pub(crate) fn without_thread(medium: Arc<dyn Medium>) -> Self {
         let (finished, results) = sync_channel(1);
+        let write = move |batch: Batch, database: Arc<Database>| {
+            let result = without_panic(|| {
+                batch.tables.write_unflushed(&database)?;
+                if batch.groups.is_some() {
+                    medium.save(&database)?;
+                }
+                Ok(batch)
+            });
+            // INVARIANT: before the result, whose receiver may reopen the file. redb locks it.
+            drop(database);
+            let _store_is_closed = finished.send(result);
+        };
+        Self {
+            begin: Box::new(write),
+            results,
+            is_busy: false,
+        }
+    }
+
+    pub(crate) fn start(medium: Arc<dyn Medium>) -> io::Result<Self> {
+        let (batches, waiting) = sync_channel(1);
+        let mut saver = Self::without_thread(medium);
+        let pass = move |batch, database| drop(batches.send((batch, database)));
+        let write = mem::replace(&mut saver.begin, Box::new(pass));
         let work = move || {
             for (batch, database) in waiting {
-                let result = without_panic(|| {
-                    batch.tables.write_unflushed(&database)?;
-                    if batch.groups.is_some() {
-                        medium.save(&database)?;
-                    }
-                    Ok(batch)
-                });
-                // INVARIANT: before the result, whose receiver may reopen the file. redb locks it.
-                drop(database);
-                let _store_is_closed = finished.send(result);
+                write(batch, database);
             }
         };
         thread::Builder::new()
             .name("caxton-save".into())
             .spawn(work)?;
-        Ok(Self {
-            batches,
-            results,
-            is_busy: false,
-        })
+        Ok(saver)
     }
 
     /// Whether the result of a write has not been taken yet.
@@ -73,7 +87,7 @@ impl Saver {
 
     /// Begins a write. The saver MUST NOT be busy.
     pub(super) fn begin(&mut self, batch: Batch, database: Arc<Database>) {
-        let _reported_as_result = self.batches.send((batch, database));
+        (self.begin)(batch, database);
         self.is_busy = true;
     }
 
@@ -91,7 +105,7 @@ impl Saver {
 
     /// Waits for the result of the write under way, if there is one.
     pub(super) fn wait(&mut self) -> Option<Result<Batch, StorageError>> {
-        std::mem::take(&mut self.is_busy).then(|| {
+        mem::take(&mut self.is_busy).then(|| {
             self.results
                 .recv()
                 .unwrap_or_else(|_| Err(internal_error()))

@@ -15,7 +15,8 @@ use crate::file::FILE_MODE;
 static ZEROES: [u8; 64 << 10] = [0; 64 << 10];
 
 /// Numbered segments of the log.
-pub(crate) trait Disk: Send + Sync + 'static {
+#[expect(clippy::missing_errors_doc, reason = "each fails when the disk does")]
+pub trait Disk: Send + Sync + 'static {
     /// The numbers of all segments, sorted.
     fn segments(&self) -> io::Result<Vec<u64>>;
     /// The whole content of a segment.

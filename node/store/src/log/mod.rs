@@ -33,7 +33,7 @@ use std::{
     thread::{self, JoinHandle},
 };
 
-pub(crate) use disk::Disk;
+pub use disk::Disk;
 pub use error::{LogError, OpenLogError};
 
 use disk::Folder;
@@ -177,6 +177,20 @@ impl Log {
     #[cfg(test)]
     pub(crate) fn on(disk: Arc<dyn Disk>) -> Result<Self, OpenLogError> {
         Self::start(disk, Path::new(""))
+    }
+
+    /// Opens a log without threads, whose owner calls [`Self::step`] in their place.
+    pub(crate) fn stepped(disk: Arc<dyn Disk>) -> Result<Self, OpenLogError> {
+        let shared = prepare(disk).map_err(|fault| OpenLogError::of(Path::new(""), fault))?;
+        Ok(Self(Arc::new(Handle {
+            shared: Arc::new(shared),
+            threads: Vec::new(),
+        })))
+    }
+
+    /// Does what the threads of another log would do now: writes the submitted records, and prepares and deletes segments.
+    pub fn step(&self) {
+        self.0.shared.step();
     }
 
     fn start(disk: Arc<dyn Disk>, folder: &Path) -> Result<Self, OpenLogError> {

@@ -190,7 +190,14 @@ impl Shared {
 
     /// The thread for submitted records. Returns when the log is closed and everything is written.
     pub(super) fn run_submitted(&self) {
-        let mut queue = lock(&self.queue);
+        let mut queue = self.write_submitted(lock(&self.queue));
+        while !queue.is_closed || queue.has_submitted {
+            queue = self.write_submitted(wait(&self.submitted, queue));
+        }
+    }
+
+    /// Writes submitted records and calls their closures, until there are none, or another thread writes.
+    fn write_submitted<'a>(&'a self, mut queue: MutexGuard<'a, Queue>) -> MutexGuard<'a, Queue> {
         loop {
             if let Some((done, result)) = queue.finished.pop_front() {
                 drop(queue);
@@ -200,30 +207,38 @@ impl Shared {
                 queue = lock(&self.queue);
             } else if queue.has_submitted && !queue.is_writing {
                 queue = self.write(queue);
-            } else if queue.is_closed && !queue.has_submitted {
-                return;
             } else {
-                queue = wait(&self.submitted, queue);
+                return queue;
             }
         }
     }
 
     /// The thread that prepares and deletes segments, so that no caller waits for it. Returns when the log is closed.
     pub(super) fn run_files(&self) {
-        let mut queue = lock(&self.queue);
+        let mut queue = self.change_files(lock(&self.queue));
         while !queue.is_closed {
-            if mem::take(&mut queue.needs_spare) {
-                drop(queue);
-                self.prepare_spare();
-                queue = lock(&self.queue);
-            } else if queue.needs_tidying {
-                drop(queue);
-                self.tidy_if_needed();
-                queue = lock(&self.queue);
-            } else {
-                queue = wait(&self.changed, queue);
-            }
+            queue = self.change_files(wait(&self.changed, queue));
         }
+    }
+
+    /// Prepares and deletes segments, until that is not needed, or the log is closed.
+    fn change_files<'a>(&'a self, mut queue: MutexGuard<'a, Queue>) -> MutexGuard<'a, Queue> {
+        while !queue.is_closed && (queue.needs_spare || queue.needs_tidying) {
+            let needs_spare = mem::take(&mut queue.needs_spare);
+            drop(queue);
+            if needs_spare {
+                self.prepare_spare();
+            } else {
+                self.tidy_if_needed();
+            }
+            queue = lock(&self.queue);
+        }
+        queue
+    }
+
+    /// Does the present work of both threads.
+    pub(super) fn step(&self) {
+        drop(self.change_files(self.write_submitted(lock(&self.queue))));
     }
 
     /// Creates the next segment, unless it is ready.

@@ -1,0 +1,106 @@
+//! `cargo simulate`: runs one seed in this process, or many in one process each.
+#![expect(
+    clippy::print_stdout,
+    clippy::disallowed_methods,
+    reason = "this is a command, and it measures real time"
+)]
+
+mod seeds;
+#[expect(
+    unsafe_code,
+    reason = "no safe code can replace a function of the C library"
+)]
+mod system;
+
+use std::{
+    process::ExitCode,
+    sync::mpsc,
+    thread,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context as _, bail};
+use caxton_simulation::{Settings, run, scenarios};
+use clap::{Parser, builder::PossibleValuesParser};
+
+/// Unoptimized futures are large.
+const STACK_BYTES: usize = 64 << 20;
+
+/// A task that never waits stops the virtual clock, and with it every timeout of the run.
+const REAL_TIME_MAX: Duration = Duration::from_mins(30);
+
+/// How the lines begin that name a branch.
+const REACHED: &str = "reached: ";
+
+/// Runs a cluster under a virtual clock, with the limits, the workload and the faults that a seed draws.
+#[derive(Clone, Debug, Parser)]
+#[command(name = "cargo simulate", bin_name = "cargo simulate")]
+struct Arguments {
+    /// The seed, or the first of several
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+    /// Run so many seeds, on all cores
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
+    seeds: Option<u64>,
+    /// Run each of them twice, and compare the hashes of their events
+    #[arg(long, requires = "seeds")]
+    twice: bool,
+    /// Stop at the first of them that fails
+    #[arg(long, requires = "seeds")]
+    fail_fast: bool,
+    /// Begin with so many nodes, and not with three to five
+    #[arg(long, value_parser = clap::value_parser!(u16).range(3..=1_000))]
+    nodes: Option<u16>,
+    /// A story with fixed faults
+    #[arg(long, default_value = "random", value_parser = PossibleValuesParser::new(scenarios::ALL.iter().map(|one| one.name)))]
+    scenario: String,
+    /// Print all events, with the logs of the nodes
+    #[arg(long, conflicts_with = "seeds")]
+    history: bool,
+    /// Print the branches that were reached
+    #[arg(long)]
+    reached: bool,
+}
+
+fn main() -> anyhow::Result<ExitCode> {
+    let arguments = Arguments::parse();
+    let has_passed = match arguments.seeds {
+        Some(count) => seeds::run(&arguments, count)?,
+        None => run_one(&arguments)?,
+    };
+    Ok(ExitCode::from(u8::from(!has_passed)))
+}
+
+fn run_one(arguments: &Arguments) -> anyhow::Result<bool> {
+    let mut scenarios = scenarios::ALL.iter();
+    let scenario = scenarios.find(|one| one.name == arguments.scenario);
+    let settings = Settings {
+        scenario: *scenario.context("unknown scenario")?,
+        seed: arguments.seed,
+        nodes: arguments.nodes.map(usize::from),
+        with_history: arguments.history,
+    };
+    let (seed, begun, (sender, ended)) = (settings.seed, Instant::now(), mpsc::channel());
+    let thread = thread::Builder::new().stack_size(STACK_BYTES);
+    thread.spawn(move || sender.send(run(settings)))?;
+    let Ok(report) = ended.recv_timeout(REAL_TIME_MAX) else {
+        bail!("seed {seed} has ended without a result, or has not ended within {REAL_TIME_MAX:?}");
+    };
+    let report = report?;
+    print!("{}", report.history);
+    for branch in report.reached.iter().filter(|_| arguments.reached) {
+        println!("{REACHED}{branch}");
+    }
+    if let Some(violation) = &report.violation {
+        let again = seeds::arguments_of(arguments, seed).join(" ");
+        println!("{violation}\nseed {seed} has failed: `cargo simulate {again}` repeats it");
+    }
+    println!(
+        "seed {seed}: events {}, {} messages, {:.1} s simulated in {:.1} s",
+        report.hash,
+        report.messages,
+        report.simulated.as_secs_f64(),
+        begun.elapsed().as_secs_f64()
+    );
+    Ok(report.violation.is_none())
+}

@@ -1,0 +1,48 @@
+//! What the director of a run does.
+//!
+//! - `random`: draws limits, workload and faults
+//! - `leaders`, `replicas`, `growth`: stories about each; `story`: what they share
+
+mod growth;
+mod leaders;
+mod random;
+mod replicas;
+mod story;
+
+use futures_util::future::BoxFuture;
+
+use crate::{Settings, check::Violation};
+
+/// Returns the number of messages that agents have handled.
+type Direct = fn(Settings) -> BoxFuture<'static, Result<usize, Violation>>;
+
+/// A story, whose details the seed draws.
+#[derive(Clone, Copy, Debug)]
+pub struct Scenario {
+    pub name: &'static str,
+    pub(crate) direct: Direct,
+}
+
+macro_rules! scenarios {
+    ($($module:ident::$name:ident),* $(,)?) => {
+        /// The first is the default.
+        pub const ALL: &[Scenario] = &[$(Scenario {
+            name: stringify!($name),
+            direct: |settings| Box::pin($module::$name(settings)),
+        }),*];
+    };
+}
+
+scenarios![
+    random::random,
+    leaders::splits,
+    leaders::handover,
+    leaders::deposed_leader,
+    leaders::stranger,
+    replicas::absence,
+    replicas::empty_disk,
+    replicas::lost_majority,
+    replicas::other_history,
+    growth::interrupted_move,
+    growth::growth,
+];

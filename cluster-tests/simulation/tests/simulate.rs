@@ -1,0 +1,121 @@
+//! Runs the simulation as `cargo simulate` does.
+#![cfg(test)]
+
+use std::{fs, path::Path, process::Command};
+
+use caxton_testing::rounds::few_or_all;
+
+/// Returns what it has printed.
+fn simulate(arguments: &str) -> String {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_caxton-simulate"));
+    let output = command.args(arguments.split(' ')).output().unwrap();
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert!(output.status.success(), "{text}");
+    text
+}
+
+/// The hash of the events, and the number of handled messages.
+fn result(printed: &str) -> (&str, usize) {
+    let (_, line) = printed.rsplit_once(": events ").unwrap();
+    let (hash, rest) = line.split_once(", ").unwrap();
+    (hash, rest.split(' ').next().unwrap().parse().unwrap())
+}
+
+#[test]
+fn random_runs_break_no_invariant() {
+    let seeds = few_or_all(10, 40);
+    let printed = simulate(&format!("--seeds={seeds} --reached"));
+    let runs = printed.lines().filter(|line| line.contains(": events "));
+    let messages: usize = runs.map(|line| result(line).1).sum();
+    assert!(
+        messages > 100 * seeds,
+        "the clusters have hardly worked: {printed}"
+    );
+    for branch in [
+        "a repeated attempt has found a result in its journal",
+        "a run has left memory to wait",
+        "a client was refused: busy",
+        "an agent has moved",
+        "the vault was restored",
+    ] {
+        assert!(
+            printed.contains(branch),
+            "no run reaches `{branch}`: {printed}"
+        );
+    }
+}
+
+#[test]
+fn seed_repeats_its_events_and_another_one_does_not() {
+    let [first, again, other] = [3, 3, 6].map(|seed| simulate(&format!("--seed={seed}")));
+    assert_eq!(result(&first), result(&again));
+    assert_ne!(result(&first).0, result(&other).0);
+}
+
+#[test]
+fn partition_gets_a_leader_under_each_kind_of_split() {
+    simulate("--scenario=splits");
+}
+
+#[test]
+fn successor_does_not_send_the_entries_that_all_copies_have() {
+    simulate("--scenario=handover");
+}
+
+#[test]
+fn deposed_leader_neither_answers_from_its_old_state_nor_overwrites_a_commit() {
+    simulate("--scenario=deposed_leader --seeds=2");
+}
+
+#[test]
+fn node_without_a_copy_cannot_take_part() {
+    simulate("--scenario=stranger");
+}
+
+#[test]
+fn copies_of_a_node_that_stays_away_are_replaced_and_it_deletes_them_when_it_returns() {
+    simulate("--scenario=absence");
+}
+
+#[test]
+fn node_with_an_empty_disk_elects_no_copy_that_lacks_a_commit() {
+    simulate("--scenario=empty_disk");
+}
+
+#[test]
+fn partition_without_its_majority_continues_only_after_a_recovery() {
+    simulate("--scenario=lost_majority");
+}
+
+#[test]
+fn copy_whose_applied_entries_the_leader_lacks_is_replaced() {
+    simulate("--scenario=other_history");
+}
+
+#[test]
+fn move_whose_leader_is_lost_at_its_beginning_leaves_the_agent_and_can_be_repeated() {
+    simulate("--scenario=interrupted_move");
+}
+
+#[test]
+fn replicas_leaders_and_agents_spread_over_all_nodes_that_join_under_faults() {
+    simulate(&format!(
+        "--scenario=growth --nodes={}",
+        few_or_all(12, 100)
+    ));
+}
+
+/// `.ci/planted` needs a build of its own. This finds out at once that a bug can no longer be planted.
+#[test]
+fn each_planted_bug_has_its_place_in_the_sources() {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let text = fs::read_to_string(folder.join("planted.toml")).unwrap();
+    let bugs: toml_edit::DocumentMut = text.parse().unwrap();
+    assert!(bugs.len() >= 21);
+    for (name, bug) in bugs.iter() {
+        let field = |field: &str| bug[field].as_str().unwrap();
+        let source = fs::read_to_string(folder.join("../..").join(field("file"))).unwrap();
+        assert_eq!(source.matches(field("find")).count(), 1, "{name}");
+        assert!(field("replace").contains("PLANTED"), "{name}");
+    }
+}
