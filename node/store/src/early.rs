@@ -14,7 +14,7 @@ use super::{
     ledger::written_bytes,
     queue::WAITING_MAX,
     store::SMALL_BYTES,
-    tables::message_key,
+    tables::{agent_key, message_key},
     transaction::{Applied, Group},
     uncommitted::{EarlyTerms, Pending},
 };
@@ -79,7 +79,11 @@ impl StoredLedger {
         let sent = settlement.outgoing.iter().map(|(_, envelope)| envelope);
         let sent = sent.chain(settlement.replies.iter().map(|(_, reply)| reply));
         let sent: usize = sent.map(|envelope| envelope.content.len()).sum();
-        if sent + written_bytes(&settlement.writes) > BYTES_MAX {
+        if sent + written_bytes(&settlement.writes) > BYTES_MAX
+            || self
+                .uncommitted()?
+                .has_queued_writes(&agent_key(settlement.agent))
+        {
             return None;
         }
         let (bytes, row) = self.settlement_row(settlement.clone()).ok()?;

@@ -106,7 +106,15 @@ impl Ledger for StoredLedger {
         settlement: Settlement,
     ) -> BoxFuture<'static, Result<Vec<Acceptance>, LedgerError>> {
         match self.settlement_row(settlement) {
-            Ok((bytes, row)) => self.submit(bytes, WAITING_MAX, move |group| group.settle(&row)),
+            Ok((bytes, row)) => {
+                let uncommitted = self.uncommitted().filter(|_| !row.writes.is_empty());
+                let mut queued =
+                    uncommitted.map(|uncommitted| uncommitted.queue_writes(&row.agent));
+                self.submit(bytes, WAITING_MAX, move |group| {
+                    queued.take();
+                    group.settle(&row)
+                })
+            }
             Err(error) => refused(error),
         }
     }

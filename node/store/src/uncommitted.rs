@@ -14,6 +14,8 @@
 //!
 //! INVARIANT: entries are committed in order, and a lost entry takes the next one with it. So a committed operation has read
 //! only committed rows.
+//!
+//! INVARIANT: the settlements that write the keys of one agent are applied in the order of their calls, early or not.
 
 use std::{
     collections::HashMap,
@@ -107,14 +109,23 @@ pub(super) struct Uncommitted {
     requested: Mutex<u64>,
     /// Messages that wait in the queue. An early one would overtake them.
     queued_messages: Arc<AtomicUsize>,
+    /// The same for writes of keys, by the last byte of their agent's id. Agents that share a count only lose some overlap.
+    queued_writes: [Arc<AtomicUsize>; 64],
     clock: Arc<dyn Clock>,
     bounds: Bounds,
 }
 
-/// Counts a message as queued until it is dropped.
-pub(super) struct QueuedMessage(Arc<AtomicUsize>);
+/// Counts an operation as queued until it is dropped.
+pub(super) struct Queued(Arc<AtomicUsize>);
 
-impl Drop for QueuedMessage {
+impl Queued {
+    fn count(count: &Arc<AtomicUsize>) -> Self {
+        count.fetch_add(1, Ordering::AcqRel);
+        Self(Arc::clone(count))
+    }
+}
+
+impl Drop for Queued {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::AcqRel);
     }
@@ -133,6 +144,7 @@ impl Uncommitted {
             has_writers: AtomicBool::new(false),
             requested: Mutex::new(0),
             queued_messages: Arc::default(),
+            queued_writes: std::array::from_fn(|_| Arc::default()),
             clock,
             bounds,
         }
@@ -148,13 +160,25 @@ impl Uncommitted {
         self.has_writers.load(Ordering::Acquire)
     }
 
-    pub(super) fn queue_message(&self) -> QueuedMessage {
-        self.queued_messages.fetch_add(1, Ordering::AcqRel);
-        QueuedMessage(Arc::clone(&self.queued_messages))
+    pub(super) fn queue_message(&self) -> Queued {
+        Queued::count(&self.queued_messages)
     }
 
     pub(super) fn has_queued_messages(&self) -> bool {
         self.queued_messages.load(Ordering::Acquire) > 0
+    }
+
+    #[expect(clippy::indexing_slicing, reason = "a remainder is below the length")]
+    fn writes_of(&self, [.., last]: &IdKey) -> &Arc<AtomicUsize> {
+        &self.queued_writes[usize::from(*last) % self.queued_writes.len()]
+    }
+
+    pub(super) fn queue_writes(&self, agent: &IdKey) -> Queued {
+        Queued::count(self.writes_of(agent))
+    }
+
+    pub(super) fn has_queued_writes(&self, agent: &IdKey) -> bool {
+        self.writes_of(agent).load(Ordering::Acquire) > 0
     }
 
     /// Returns whether the caller is the first to need the commit of this entry, and so MUST wake the writer.
