@@ -146,24 +146,33 @@ async fn durable_message_of_a_client_that_fails_is_a_dead_letter() {
 /// The number of these agents' messages that fills a queue.
 const FULL: usize = 64;
 
-/// Agents that pass large messages on. Each has its own node, or all share a ledger.
+/// Agents that pass messages on. Each has its own node, or all share a ledger.
 struct Relays {
     stages: Vec<Stage>,
+    message_bytes: usize,
     _outboxes: JoinSet<()>,
 }
 
 impl Relays {
     async fn new(nodes: u64) -> Self {
+        Self::with_limit(nodes, FULL as u64, 1).await
+    }
+
+    async fn with_limit(nodes: u64, queue_max: u64, message_bytes: usize) -> Self {
         let (wire, mut stages) = (Arc::<Wire>::default(), Vec::new());
         for number in 0..nodes {
-            let stage = Stage::with_ids_after(number * 1_000_000).await;
+            let stage = Stage::with_queues_of(queue_max, number * 1_000_000).await;
             if nodes > 1 {
                 wire.connect(&format!("node-{number}"), &stage);
             }
             stages.push(stage);
         }
         let _outboxes = run_outboxes(&Vec::from_iter(&stages));
-        Self { stages, _outboxes }
+        Self {
+            stages,
+            message_bytes,
+            _outboxes,
+        }
     }
 
     fn name(number: usize) -> String {
@@ -180,7 +189,7 @@ impl Relays {
         let (stage, handled) = (self.stage(number), Arc::<AtomicUsize>::default());
         let (world, count) = (Arc::clone(&stage.world), Arc::clone(&handled));
         let contents: Vec<Arc<[u8]>> = (b'0'..=b'9')
-            .map(|digit| vec![digit; 512 << 10].into())
+            .map(|digit| vec![digit; self.message_bytes].into())
             .collect();
         stage.direct(&Self::name(number), move |scene| {
             let (message, mut reaction) = (scene.message, Reaction::default());
@@ -295,6 +304,20 @@ async fn stopped_receiver_pauses_a_chain_of_senders_and_then_their_client() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn large_messages_fill_a_queue_by_their_bytes() {
+    let relays = Relays::with_limit(1, u64::MAX, 512 << 10).await;
+    relays.deploy(1, 2, 1, false).await;
+    relays.deploy(0, 1, 1, false).await;
+    relays.set(1, Desired::Stopped).await;
+    let mut accepted = 0;
+    while accepted < 2 * FULL && relays.send(0, "1").await.is_ok() {
+        accepted += 1;
+        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+    }
+    assert!((FULL..2 * FULL).contains(&accepted), "{accepted}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn agents_that_fill_each_others_queues_do_not_wait_for_each_other() {
     for (nodes, agents) in [(1, 2), (2, 2), (3, 3)] {
         let (relays, mut handled) = (Relays::new(nodes).await, Vec::new());
@@ -349,7 +372,8 @@ async fn sender_beyond_the_rate_of_its_receiver_holds_up_no_other_sender() {
         .await;
     until(|| stage.keys().len() == 2).await;
     assert_eq!(stage.keys(), ["desk/flood=2", "desk/quiet=1"]);
-    until(|| stage.keys() == ["desk/flood=20", "desk/quiet=1"]).await;
+    pass(30).await;
+    assert_eq!(stage.keys(), ["desk/flood=20", "desk/quiet=1"]);
     assert_eq!(stage.letters(), [""; 0]);
 }
 
@@ -367,20 +391,20 @@ async fn refused_copy_of_a_durable_publication_is_a_dead_letter_of_the_same_comm
     let publish = [add("n"), Do::Publish("news".to_owned(), vec![add("seen")])];
     stage.run("writer", &publish, Delivery::AtMostOnce).await;
     assert_eq!(stage.letters(), [""; 0]);
-    *stage.ledger.history.lock().unwrap() = Some(Vec::new());
+    stage.ledger.begin_history();
     stage.run("writer", &publish, Delivery::AtLeastOnce).await;
     pass(1).await;
     assert_eq!(stage.keys(), ["reader/seen=2", "writer/n=2"]);
     assert_eq!(stage.letters(), ["denied"]);
-    for content in stage.ledger.history.lock().unwrap().take().unwrap() {
-        let has_reacted = content
-            .kv
+    for crashed in stage.after_each_crash() {
+        let has_reacted = crashed
+            .kv()
             .iter()
             .any(|((_, key), value)| key == "n" && value == b"2");
-        assert_eq!(content.letters.len(), usize::from(has_reacted));
+        assert_eq!(crashed.letters().len(), usize::from(has_reacted));
         assert!(
-            content
-                .letters
+            crashed
+                .letters()
                 .iter()
                 .all(|letter| !letter.envelope.tokens.is_empty())
         );
@@ -410,7 +434,7 @@ async fn sender_gets_a_failure_for_each_of_thousands_of_requests_to_a_removed_ag
     stopped.await.unwrap();
     let order = stage.order(ASKER, "go", Delivery::AtLeastOnce);
     stage.tree.gateway.send(order).await.unwrap();
-    until(|| stage.ledger.content.lock().unwrap().pending.len() == REQUESTS).await;
+    until(|| stage.ledger.pending_count() == REQUESTS).await;
     registry.remove(HELPER.parse().unwrap()).await.unwrap();
     until(|| failures.load(Ordering::Relaxed) == REQUESTS).await;
     assert_eq!(stage.letters().len(), REQUESTS);

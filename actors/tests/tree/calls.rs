@@ -40,17 +40,14 @@ async fn reaction_continues_with_the_reply() {
 #[tokio::test(start_paused = true)]
 async fn call_that_is_not_durable_writes_nothing() {
     let stage = Stage::scripted(&["ann", "bob"]).await;
-    *stage.ledger.history.lock().unwrap() = Some(Vec::new());
+    stage.ledger.begin_history();
     assert_eq!(
         stage
             .run("ann", &[ask("bob", [])], Delivery::AtMostOnce)
             .await,
         ""
     );
-    assert_eq!(
-        stage.ledger.history.lock().unwrap().take().unwrap().len(),
-        0
-    );
+    assert_eq!(stage.ledger.take_history().len(), 0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -363,7 +360,7 @@ async fn replay_of_a_diverged_message_sends_only_the_calls_that_are_new() {
             .routes()
             .get(&"acme/ann".parse().unwrap())
             .unwrap();
-        stage.ledger.content.lock().unwrap().replay(port.id);
+        stage.ledger.replay(port.id).await;
         let stage = stage.restarted().await;
         pass(5).await;
         assert_eq!(stage.keys(), expected);

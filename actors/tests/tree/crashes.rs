@@ -1,6 +1,6 @@
 //! A model of calls, timers and topics, with a crash at every step.
 //!
-//! A random script runs on a real tree, whose ledger keeps its content before each write: all that a crash can leave. A new tree
+//! A random script runs on a real tree, whose disk keeps its content before each commit: all that a crash can leave. A new tree
 //! starts on each of these, and again on each content of that recovery. Every one must end as the model says: each step took effect
 //! once, each caller has the reply that its receiver gave, and the runtime has left nothing behind.
 
@@ -9,16 +9,13 @@
     reason = "the model chooses indexes below the lengths"
 )]
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use caxton_testing::rounds::few_or_all;
 
 use crate::{
-    ledger::{Content, Memory},
+    disk::Image,
+    ledger::TestLedger,
     script::{Do, pass},
     stage::Stage,
 };
@@ -145,20 +142,17 @@ impl Model {
             (self.counts.iter().map(|key| (key.clone(), "1".to_owned()))).collect();
         assert_eq!(keys, counts, "{what}");
         assert_eq!(stage.letters(), [""; 0], "{what}");
-        assert!(
-            stage.ledger.content.lock().unwrap().pending.is_empty(),
-            "{what}"
-        );
+        assert_eq!(stage.ledger.pending_count(), 0, "{what}");
     }
 }
 
-/// Lets a tree finish its work, checks it, and returns each content that its ledger had meanwhile.
-async fn finish(stage: Stage, model: &Model, what: &str) -> Vec<Content> {
+/// Lets a tree finish its work, checks it, and returns each content that its disk had meanwhile.
+async fn finish(stage: Stage, model: &Model, what: &str) -> Vec<Image> {
     pass(10).await;
     model.check(&stage, what);
-    let history = stage.ledger.history.lock().unwrap().take();
+    let history = stage.ledger.take_history();
     stage.tree.stop(Duration::from_secs(1)).await;
-    history.unwrap()
+    history
 }
 
 #[tokio::test(start_paused = true)]
@@ -179,16 +173,12 @@ async fn every_step_takes_effect_once_after_a_crash_at_any_write() {
                 .await;
         }
         pass(2).await;
-        *stage.ledger.history.lock().unwrap() = Some(Vec::new());
+        stage.ledger.begin_history();
         stage.tell("ann", &script).await;
         let (world, cast) = (Arc::clone(&stage.world), Arc::clone(&stage.cast));
         let recover = async |content, what: &str| {
-            let (content, history) = (Mutex::new(content), Mutex::new(Some(Vec::new())));
-            let ledger = Arc::new(Memory {
-                content,
-                history,
-                ..Memory::default()
-            });
+            let ledger = TestLedger::on(content, world.clone());
+            ledger.begin_history();
             finish(
                 Stage::on(Arc::clone(&world), ledger, Arc::clone(&cast)).await,
                 &model,

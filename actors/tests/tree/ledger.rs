@@ -1,10 +1,11 @@
-//! A ledger in memory that a test can slow down.
+//! The ledger of a node on a disk in memory, with the faults that a test asks for.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashSet},
+    collections::{BTreeMap, BTreeSet},
+    future::{poll_fn, ready},
     sync::{
-        Arc, Mutex, MutexGuard,
-        atomic::{AtomicBool, Ordering},
+        Arc, LazyLock,
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
 };
 
@@ -12,34 +13,29 @@ use caxton_actors::{
     envelope::Envelope,
     own_keys::{INDEXED, RUNS, Writes},
     ports::{
-        Acceptance, AgentRecord, DeadLetter, Deletion, Early, EntityPage, EntityQuery,
+        Acceptance, AgentRecord, Clock, DeadLetter, Deletion, Early, EntityPage, EntityQuery,
         EntityRecord, EntityRef, EntityTotals, KeyedRequest, Ledger, LedgerError, Mark, Pending,
-        QueueSize, Settlement, StoredBytes, TenantStorage, has_idempotency_key, label_id,
-        remote::{OutboxId, is_outbox},
+        QueueSize, Settlement, TenantStorage, remote::OutboxId,
     },
 };
-use caxton_capabilities::{AgentId, ConversationId, Digest, EntityId, MessageId, TenantId, Topic};
+use caxton_capabilities::{AgentId, ConversationId, EntityId, MessageId, Name, TenantId, Topic};
+use caxton_store::{DeadLetterFilter, OpenVolume, Options, Store, StoredLedger};
 use futures_util::future::BoxFuture;
-use tokio::sync::{Semaphore, watch};
+use tempfile::TempDir;
+use tokio::{
+    sync::{Semaphore, watch},
+    task::JoinSet,
+};
 
-#[derive(Clone, Default)]
-pub(crate) struct Content {
-    next: u64,
-    /// How many pending messages, and how many keys about runs, were read.
-    pub(crate) messages_read: usize,
-    pub(crate) run_keys_read: usize,
-    known: HashSet<MessageId>,
-    pub(crate) pending: BTreeMap<(AgentId, u64), Pending>,
-    pub(crate) kv: BTreeMap<(AgentId, String), Vec<u8>>,
-    pub(crate) agents: BTreeMap<AgentId, AgentRecord>,
-    pub(crate) letters: Vec<DeadLetter>,
-    requests: BTreeMap<MessageId, KeyedRequest>,
-    labels: BTreeMap<MessageId, MessageId>,
-}
+use crate::disk::{Disk, Image};
 
-/// A ledger with the guarantees of a node's store, without a disk.
-pub(crate) struct Memory {
-    pub(crate) content: Mutex<Content>,
+type Written<T> = BoxFuture<'static, Result<T, LedgerError>>;
+
+pub(crate) struct TestLedger {
+    stored: Arc<StoredLedger>,
+    disk: Arc<Disk>,
+    /// Whether the writer stands still.
+    is_held: watch::Sender<bool>,
     /// Permits for removals. A test takes them to block removals.
     pub(crate) removals: Arc<Semaphore>,
     /// If set, every write fails because the disk is full.
@@ -50,372 +46,212 @@ pub(crate) struct Memory {
     pub(crate) fails_next_late: AtomicBool,
     /// The next `last_pending` fails, which delays the wake-up of an agent.
     pub(crate) fails_next_wake: AtomicBool,
-    /// If set, the content before each write: all that a crash could leave.
-    pub(crate) history: Mutex<Option<Vec<Content>>>,
-    /// While commits are held: the committed content, and the result of all later writes.
-    pub(crate) held: Mutex<Option<(Content, watch::Sender<Outcome>)>>,
+    /// How many pending messages, and how many keys about runs, were read.
+    pub(crate) messages_read: AtomicUsize,
+    pub(crate) run_keys_read: AtomicUsize,
+    _owned: (JoinSet<()>, Store, TempDir),
 }
 
-type Outcome = Option<Result<(), LedgerError>>;
-
-impl Memory {
-    /// From now on messages and reactions are applied, and not committed.
-    pub(crate) fn hold_commits(&self) {
-        let committed = self.content.lock().unwrap().clone();
-        *self.held.lock().unwrap() = Some((committed, watch::Sender::new(None)));
+impl TestLedger {
+    pub(crate) fn new(clock: Arc<dyn Clock>) -> Arc<Self> {
+        static EMPTY: LazyLock<Image> = LazyLock::new(Image::formatted);
+        Self::on(EMPTY.clone(), clock)
     }
 
-    /// Commits them, or loses them.
-    pub(crate) fn end_commits(&self, result: Result<(), LedgerError>) {
-        let (committed, outcome) = self.held.lock().unwrap().take().unwrap();
-        if result.is_err() {
-            let mut content = self.content.lock().unwrap();
-            let next = content.next;
-            *content = Content { next, ..committed };
-        }
-        outcome.send_replace(Some(result));
-    }
-
-    /// `result`, once all that was applied so far is committed.
-    fn committed<T: Send + 'static>(
-        &self,
-        result: T,
-    ) -> BoxFuture<'static, Result<T, LedgerError>> {
-        let held = self.held.lock().unwrap();
-        let outcome = held.as_ref().map(|(_, outcome)| outcome.subscribe());
-        Box::pin(async move {
-            if let Some(mut outcome) = outcome {
-                outcome
-                    .wait_for(Option::is_some)
-                    .await
-                    .unwrap()
-                    .clone()
-                    .unwrap()?;
+    /// Opens what a crash has left.
+    pub(crate) fn on(image: Image, clock: Arc<dyn Clock>) -> Arc<Self> {
+        let (disk, folder) = (Disk::new(image), tempfile::tempdir().unwrap());
+        let (store, mut writer) = OpenVolume::new(disk.clone())
+            .store(folder.path(), Options::default(), clock)
+            .unwrap();
+        let (is_held, mut held) = watch::channel(false);
+        let (log, mut tasks) = (store.log(), JoinSet::new());
+        tasks.spawn(async move {
+            let mut write = poll_fn(|context| {
+                log.step();
+                writer.as_mut().poll(context)
+            });
+            while held.wait_for(|is_held| !is_held).await.is_ok() {
+                tokio::select! {
+                    biased;
+                    _ = held.changed() => {}
+                    () = &mut write => return,
+                }
             }
-            Ok(result)
-        })
-    }
-
-    fn read_committed<T>(&self, read: impl FnOnce(&Content) -> T) -> T {
-        if let Some((committed, _)) = &*self.held.lock().unwrap() {
-            return read(committed);
-        }
-        read(&self.content.lock().unwrap())
-    }
-
-    fn early<T>(&self, result: T) -> Early<T> {
-        let committed = self.committed(());
-        let committed = Box::pin(async move {
-            tokio::task::yield_now().await;
-            committed.await
         });
-        Early {
-            result,
-            entry: 1,
-            committed,
-        }
-    }
-
-    fn accept_now(
-        &self,
-        agent: AgentId,
-        envelope: Arc<Envelope>,
-    ) -> Result<Acceptance, LedgerError> {
-        let accepted = self.write();
-        let accepted = accepted.map(|mut content| content.accept(agent, envelope));
-        if self.fills_with_next.swap(false, Ordering::Relaxed) {
-            self.is_full.store(true, Ordering::Relaxed);
-        }
-        accepted
-    }
-
-    fn settle_now(&self, settlement: Settlement) -> Result<Vec<Acceptance>, LedgerError> {
-        let mut content = self.write()?;
-        if let Mark::If {
-            message,
-            key,
-            value,
-        } = &settlement.mark
-        {
-            let owner = content.position_of(*message).map(|(owner, _)| owner);
-            let stored = content.kv.get(&(settlement.agent, key.clone()));
-            if owner != Some(settlement.agent) || stored.map(|bytes| Digest::of(bytes)) != *value {
-                return Err(LedgerError::Changed);
-            }
-        }
-        if let Mark::IfKept(keys) = &settlement.mark
-            && !(keys.iter()).all(|key| content.kv.contains_key(&(settlement.agent, key.clone())))
-        {
-            return Err(LedgerError::Changed);
-        }
-        let has_left_outbox = is_outbox(settlement.agent)
-            && matches!(settlement.mark, Mark::Done(id) if content.position_of(id).is_some_and(|(queue, _)| queue != settlement.agent));
-        if has_left_outbox || !content.mark(settlement.mark) {
-            let before = Acceptance {
-                sequence: 0,
-                duplicate: true,
-            };
-            return Ok(vec![before; settlement.outgoing.len()]);
-        }
-        content.write_keys(settlement.agent, settlement.writes);
-        for (id, reply) in settlement.replies {
-            let id = content.labels.get(&id).copied().unwrap_or(id);
-            if let Some(request) = content.requests.get_mut(&id) {
-                request.reply.get_or_insert(reply);
-            }
-        }
-        content.letters.extend(settlement.refused);
-        let accept = |(agent, envelope)| content.accept(agent, envelope);
-        Ok(settlement.outgoing.into_iter().map(accept).collect())
-    }
-
-    fn later<T: Send + 'static>(
-        &self,
-        applied: Result<T, LedgerError>,
-    ) -> BoxFuture<'static, Result<T, LedgerError>> {
-        match applied {
-            Ok(result) => self.committed(result),
-            // The caller reads again, and must then find the change.
-            Err(LedgerError::Changed) => {
-                let committed = self.committed(());
-                Box::pin(async move { committed.await.and(Err(LedgerError::Changed)) })
-            }
-            Err(error) => Box::pin(async move { Err(error) }),
-        }
-    }
-
-    fn write(&self) -> Result<MutexGuard<'_, Content>, LedgerError> {
-        if self.is_full.load(Ordering::Relaxed) {
-            Err(LedgerError::DiskFull)
-        } else {
-            let content = self.content.lock().unwrap();
-            if let Some(history) = &mut *self.history.lock().unwrap() {
-                history.push(content.clone());
-            }
-            Ok(content)
-        }
-    }
-}
-
-impl Default for Memory {
-    fn default() -> Self {
-        Self {
-            content: Mutex::default(),
+        Arc::new(Self {
+            stored: store.ledger(),
+            disk,
+            is_held,
             removals: Arc::new(Semaphore::new(1)),
             is_full: AtomicBool::new(false),
             fills_with_next: AtomicBool::new(false),
             fails_next_late: AtomicBool::new(false),
             fails_next_wake: AtomicBool::new(false),
-            history: Mutex::default(),
-            held: Mutex::default(),
-        }
-    }
-}
-
-impl Content {
-    fn position_of(&self, message: MessageId) -> Option<(AgentId, u64)> {
-        let mut all = self.pending.iter();
-        all.find_map(|(position, one)| (one.envelope.id == message).then_some(*position))
+            messages_read: AtomicUsize::new(0),
+            run_keys_read: AtomicUsize::new(0),
+            _owned: (tasks, store, folder),
+        })
     }
 
-    fn accept(&mut self, agent: AgentId, envelope: Arc<Envelope>) -> Acceptance {
-        let duplicate = !self.known.insert(envelope.id);
-        if !duplicate {
-            if has_idempotency_key(envelope.id) {
-                let request = KeyedRequest {
-                    conversation: envelope.conversation,
-                    trace: envelope.trace.trace,
-                    receiver: envelope.receiver.clone(),
-                    content: Digest::of(&envelope.content),
-                    reply: None,
-                    is_reply_lost: false,
-                };
-                self.requests.insert(envelope.id, request);
-                if let Some(label) = &envelope.reply_with {
-                    let label = label_id(&envelope.sender, envelope.conversation, label);
-                    self.labels.insert(label, envelope.id);
-                }
+    /// From now on messages and reactions are applied, and not committed.
+    pub(crate) fn hold_commits(&self) {
+        self.is_held.send_replace(true);
+    }
+
+    pub(crate) fn release_commits(&self) {
+        self.is_held.send_replace(false);
+    }
+
+    /// The commits that were held find the disk full.
+    pub(crate) fn lose_commits(&self) {
+        self.disk.fails_next.store(true, Relaxed);
+        self.release_commits();
+    }
+
+    pub(crate) fn begin_history(&self) {
+        *self.disk.history.lock().unwrap() = Some(Vec::new());
+    }
+
+    /// The disk before each commit since [`Self::begin_history`]: all that a crash could have left.
+    pub(crate) fn take_history(&self) -> Vec<Image> {
+        self.disk.history.lock().unwrap().take().unwrap()
+    }
+
+    /// The keys of all agents, also those of the runtime.
+    pub(crate) fn kv(&self) -> BTreeMap<(AgentId, String), Vec<u8>> {
+        let mut all = BTreeMap::new();
+        for agent in self.agents().unwrap() {
+            for key in self.kv_keys(agent.id, "", None, usize::MAX).unwrap() {
+                let value = self.stored.kv_get(agent.id, &key).unwrap();
+                all.extend(value.map(|value| ((agent.id, key), value)));
             }
-            self.next += 1;
-            let (sequence, attempts) = (self.next, 0);
-            let pending = Pending {
-                sequence,
-                attempts,
-                envelope,
-            };
-            self.pending.insert((agent, sequence), pending);
         }
-        Acceptance {
-            sequence: self.next,
-            duplicate,
+        all
+    }
+
+    /// Changes keys behind the back of their agent.
+    pub(crate) async fn write_keys(&self, agent: AgentId, writes: Writes) {
+        let settlement = Settlement {
+            agent,
+            entity: None,
+            mark: Mark::None,
+            writes,
+            outgoing: Vec::new(),
+            replies: Vec::new(),
+            refused: Vec::new(),
+        };
+        self.stored.settle(settlement).await.unwrap();
+    }
+
+    /// Deletes the keys of all agents.
+    pub(crate) async fn clear_keys(&self) {
+        for (agent, key) in self.kv().into_keys() {
+            self.write_keys(agent, [(key, None)].into()).await;
         }
+    }
+
+    pub(crate) fn pending_count(&self) -> usize {
+        self.stored.pending_count().unwrap().try_into().unwrap()
+    }
+
+    /// The oldest is first.
+    pub(crate) fn letters(&self) -> Vec<DeadLetter> {
+        let all = DeadLetterFilter::default();
+        let mut letters = self.stored.dead_letters(&all, None, usize::MAX).unwrap();
+        letters.reverse();
+        letters
     }
 
     /// Makes the dead letters pending again.
-    pub(crate) fn replay(&mut self, agent: AgentId) {
-        for letter in std::mem::take(&mut self.letters) {
-            self.known.remove(&letter.envelope.id);
-            self.accept(agent, letter.envelope);
+    pub(crate) async fn replay(&self, agent: AgentId) {
+        for letter in self.letters() {
+            let replayed = self.stored.replay(letter.envelope.id, agent).await;
+            assert!(replayed.unwrap().is_some());
         }
     }
 
-    fn save(&mut self, record: AgentRecord) -> u64 {
-        self.next += 1;
-        let sequence = self.next;
-        self.agents
-            .insert(record.id, AgentRecord { sequence, ..record });
-        sequence
+    fn unless_full<T: Send + 'static>(&self, write: impl FnOnce() -> Written<T>) -> Written<T> {
+        if self.is_full.load(Relaxed) {
+            return Box::pin(ready(Err(LedgerError::DiskFull)));
+        }
+        write()
     }
 
-    fn write_keys(&mut self, agent: AgentId, writes: Writes) {
-        for (key, value) in writes {
-            match value {
-                Some(value) => drop(self.kv.insert((agent, key), value)),
-                None => drop(self.kv.remove(&(agent, key))),
-            }
+    fn after_message(&self) {
+        if self.fills_with_next.swap(false, Relaxed) {
+            self.is_full.store(true, Relaxed);
         }
-    }
-
-    /// `false` if the message is settled already.
-    fn mark(&mut self, mark: Mark) -> bool {
-        let id = match &mark {
-            Mark::Done(id) => Some(*id),
-            Mark::Dead(letter) => Some(letter.envelope.id),
-            Mark::None | Mark::Retry { .. } | Mark::If { .. } | Mark::IfKept(_) => None,
-        };
-        let is_pending = |id| self.pending.values().any(|one| one.envelope.id == id);
-        if id.is_some_and(|id| self.known.contains(&id) && !is_pending(id)) {
-            return false;
-        }
-        match mark {
-            Mark::None | Mark::If { .. } | Mark::IfKept(_) => {}
-            Mark::Done(id) => self.pending.retain(|_, pending| pending.envelope.id != id),
-            Mark::Retry { message, attempts } => self
-                .pending
-                .values_mut()
-                .filter(|pending| pending.envelope.id == message)
-                .for_each(|pending| pending.attempts = attempts),
-            Mark::Dead(letter) => {
-                self.pending
-                    .retain(|_, pending| pending.envelope.id != letter.envelope.id);
-                self.letters.push(letter);
-            }
-        }
-        true
     }
 }
 
-fn done<T: Send + 'static>(value: T) -> BoxFuture<'static, Result<T, LedgerError>> {
-    Box::pin(async move { Ok(value) })
+/// Methods without faults.
+macro_rules! unchanged {
+    ($(fn $name:ident($($argument:ident: $type:ty),*) -> $result:ty;)*) => {
+        $(fn $name(&self, $($argument: $type),*) -> $result {
+            self.stored.$name($($argument),*)
+        })*
+    };
 }
 
-/// It has no entities: their tests use a real store.
-impl Ledger for Memory {
-    fn entity(&self, _: &EntityRef) -> Result<Option<EntityRecord>, LedgerError> {
-        Ok(None)
-    }
-
-    fn entities(
-        &self,
-        _: AgentId,
-        _: &str,
-        _: Option<&str>,
-        _: usize,
-    ) -> Result<Vec<(EntityId, EntityRecord)>, LedgerError> {
-        Ok(Vec::new())
-    }
-
-    fn entity_topics(&self, _: AgentId) -> Result<BTreeSet<(Topic, EntityId)>, LedgerError> {
-        Ok(BTreeSet::new())
-    }
-
-    fn entity_totals(&self, _: AgentId) -> Result<EntityTotals, LedgerError> {
-        Ok(EntityTotals::default())
-    }
-
-    fn find_entities(
-        &self,
-        _: AgentId,
-        _: EntityQuery,
-        _: Option<&str>,
-        _: usize,
-    ) -> Result<EntityPage, LedgerError> {
-        Ok(EntityPage::default())
-    }
-
-    fn delete_entity(
-        &self,
-        _: EntityRef,
-        _: Deletion,
-    ) -> BoxFuture<'static, Result<bool, LedgerError>> {
-        self.committed(false)
-    }
-
-    fn accept(
-        &self,
-        agent: AgentId,
-        envelope: Arc<Envelope>,
-    ) -> BoxFuture<'static, Result<Acceptance, LedgerError>> {
-        self.later(self.accept_now(agent, envelope))
+impl Ledger for TestLedger {
+    fn accept(&self, agent: AgentId, envelope: Arc<Envelope>) -> Written<Acceptance> {
+        let accepted = self.unless_full(|| self.stored.accept(agent, envelope));
+        self.after_message();
+        accepted
     }
 
     fn accept_early(&self, agent: AgentId, envelope: &Arc<Envelope>) -> Option<Early<Acceptance>> {
-        if self.is_full.load(Ordering::Relaxed)
-            || self.content.lock().unwrap().known.contains(&envelope.id)
-        {
-            return None;
-        }
-        Some(self.early(self.accept_now(agent, Arc::clone(envelope)).ok()?))
+        let has_space = !self.is_full.load(Relaxed);
+        let accepted = has_space.then(|| self.stored.accept_early(agent, envelope))??;
+        self.after_message();
+        Some(accepted)
     }
 
-    fn settle_early(
-        &self,
-        settlement: &Settlement,
-        _follows: u64,
-    ) -> Option<Early<Vec<Acceptance>>> {
-        Some(self.early(self.settle_now(settlement.clone()).ok()?))
-    }
-
-    fn stored(&self, message: MessageId) -> BoxFuture<'static, Result<(), LedgerError>> {
-        if self.content.lock().unwrap().known.contains(&message) {
-            self.committed(())
-        } else {
-            done(())
-        }
-    }
-
-    /// This ledger forgets no id.
     fn accept_from(
         &self,
-        _from: &caxton_capabilities::Name,
+        from: &Name,
         follows: Option<MessageId>,
         agent: AgentId,
         envelope: Arc<Envelope>,
-    ) -> BoxFuture<'static, Result<Acceptance, LedgerError>> {
-        let is_late_failure = self.fails_next_late.swap(false, Ordering::Relaxed);
-        let is_missing = |id| !self.content.lock().unwrap().known.contains(&id);
-        if is_late_failure || follows.is_some_and(is_missing) {
+    ) -> Written<Acceptance> {
+        if self.fails_next_late.swap(false, Relaxed) {
             return Box::pin(async {
                 tokio::task::yield_now().await;
                 Err(LedgerError::Busy)
             });
         }
-        // It may come from an outbox of this ledger.
-        let mut content = self.content.lock().unwrap();
-        if let Some(own) = (content.position_of(envelope.id)).filter(|(queue, _)| is_outbox(*queue))
-        {
-            content.pending.remove(&own);
-            content.known.remove(&envelope.id);
-        }
-        drop(content);
-        self.accept(agent, envelope)
+        self.unless_full(|| self.stored.accept_from(from, follows, agent, envelope))
     }
 
-    fn settle(
+    fn settle(&self, settlement: Settlement) -> Written<Vec<Acceptance>> {
+        self.unless_full(|| self.stored.settle(settlement))
+    }
+
+    fn settle_early(
         &self,
-        settlement: Settlement,
-    ) -> BoxFuture<'static, Result<Vec<Acceptance>, LedgerError>> {
-        self.later(self.settle_now(settlement))
+        settlement: &Settlement,
+        follows: u64,
+    ) -> Option<Early<Vec<Acceptance>>> {
+        let has_space = !self.is_full.load(Relaxed);
+        has_space.then(|| self.stored.settle_early(settlement, follows))?
+    }
+
+    fn save_agent(&self, record: AgentRecord) -> Written<u64> {
+        self.unless_full(|| self.stored.save_agent(record))
+    }
+
+    fn save_migrated(&self, record: AgentRecord, writes: Writes) -> Written<u64> {
+        self.unless_full(|| self.stored.save_migrated(record, writes))
+    }
+
+    fn remove_agent(&self, agent: AgentId, at_ms: u64) -> Written<u64> {
+        let removed = self.stored.remove_agent(agent, at_ms);
+        let removals = Arc::clone(&self.removals);
+        Box::pin(async move {
+            let _passed = removals.acquire().await;
+            removed.await
+        })
     }
 
     fn pending(
@@ -424,189 +260,46 @@ impl Ledger for Memory {
         after: u64,
         limit: usize,
     ) -> Result<Vec<Pending>, LedgerError> {
-        let mut content = self.content.lock().unwrap();
-        let of_agent = content
-            .pending
-            .range((agent, after + 1)..=(agent, u64::MAX));
-        let page: Vec<_> = of_agent
-            .take(limit)
-            .map(|(_, pending)| pending.clone())
-            .collect();
-        content.messages_read += page.len();
+        let page = self.stored.pending(agent, after, limit)?;
+        self.messages_read.fetch_add(page.len(), Relaxed);
         Ok(page)
     }
 
     fn last_pending(&self, agent: AgentId) -> Result<u64, LedgerError> {
-        if self.fails_next_wake.swap(false, Ordering::AcqRel) {
+        if self.fails_next_wake.swap(false, Relaxed) {
             return Err(LedgerError::Busy);
         }
-        let content = self.content.lock().unwrap();
-        let mut of_agent = content.pending.range((agent, 0)..=(agent, u64::MAX));
-        Ok(of_agent.next_back().map_or(0, |(_, last)| last.sequence))
-    }
-
-    fn committed_envelope(&self, message: MessageId) -> Result<Option<Arc<Envelope>>, LedgerError> {
-        let Some((agent, sequence)) = self.position_of(message)? else {
-            return Ok(None);
-        };
-        let next = self.pending(agent, sequence.saturating_sub(1), 1)?.pop();
-        Ok(next
-            .filter(|next| next.sequence == sequence)
-            .map(|next| next.envelope))
-    }
-
-    fn position_of(&self, message: MessageId) -> Result<Option<(AgentId, u64)>, LedgerError> {
-        Ok(self.read_committed(|content| content.position_of(message)))
-    }
-
-    fn indexed(
-        &self,
-        prefix: &str,
-        after: Option<&str>,
-        limit: usize,
-    ) -> Result<Vec<(String, AgentId)>, LedgerError> {
-        let all: BTreeSet<_> = self.read_committed(|content| {
-            let keys = content.kv.keys();
-            keys.filter_map(|(owner, key)| Some((key.strip_prefix(INDEXED)?.to_owned(), *owner)))
-                .collect()
-        });
-        let wanted = all
-            .into_iter()
-            .filter(|(name, _)| name.starts_with(prefix) && Some(name.as_str()) > after);
-        Ok(wanted.take(limit).collect())
-    }
-
-    fn outboxes(&self) -> Result<Vec<OutboxId>, LedgerError> {
-        let content = self.content.lock().unwrap();
-        let unsent = content.pending.iter().filter(|((id, _), _)| is_outbox(*id));
-        Ok(unsent
-            .filter_map(|(&(id, _), one)| {
-                let receiver = one.envelope.receiver.as_agent()?.clone();
-                Some(OutboxId { id, receiver })
-            })
-            .collect())
-    }
-
-    fn has_unsent(
-        &self,
-        outbox: AgentId,
-        conversation: ConversationId,
-    ) -> Result<bool, LedgerError> {
-        let unsent = self.pending(outbox, 0, usize::MAX)?;
-        Ok(unsent
-            .iter()
-            .any(|one| one.envelope.conversation == conversation))
-    }
-
-    fn keyed_request(&self, request: MessageId) -> Result<Option<KeyedRequest>, LedgerError> {
-        let content = self.content.lock().unwrap();
-        Ok(content.requests.get(&request).cloned())
+        self.stored.last_pending(agent)
     }
 
     fn kv_get(&self, agent: AgentId, key: &str) -> Result<Option<Vec<u8>>, LedgerError> {
-        let mut content = self.content.lock().unwrap();
-        content.run_keys_read += usize::from(key.starts_with(INDEXED) || key.starts_with(RUNS));
-        Ok(content.kv.get(&(agent, key.to_owned())).cloned())
+        let is_of_run = key.starts_with(INDEXED) || key.starts_with(RUNS);
+        self.run_keys_read.fetch_add(is_of_run.into(), Relaxed);
+        self.stored.kv_get(agent, key)
     }
 
-    fn kept_bytes(&self, agent: AgentId) -> Result<u64, LedgerError> {
-        let content = self.content.lock().unwrap();
-        let own = content.kv.iter().filter(|((of, _), _)| *of == agent);
-        let bytes: usize = own.map(|((_, key), value)| key.len() + value.len()).sum();
-        Ok(bytes as u64)
-    }
-
-    /// All rows count for every tenant.
-    fn tenant_storage(&self, _tenant: &TenantId) -> TenantStorage {
-        let content = self.content.lock().unwrap();
-        let state = content
-            .kv
-            .iter()
-            .map(|((_, key), value)| key.len() + value.len());
-        let stored = StoredBytes {
-            state: state.sum::<usize>() as u64,
-            ..StoredBytes::default()
-        };
-        TenantStorage {
-            stored,
-            ..TenantStorage::default()
-        }
-    }
-
-    fn queue_size(&self, queue: AgentId) -> Result<QueueSize, LedgerError> {
-        let content = self.content.lock().unwrap();
-        let waiting = content.pending.range((queue, 0)..=(queue, u64::MAX));
-        Ok(
-            waiting.fold(QueueSize::default(), |size, (_, one)| QueueSize {
-                messages: size.messages + 1,
-                bytes: size.bytes + one.envelope.content.len() as u64,
-            }),
-        )
-    }
-
-    fn kv_keys(
-        &self,
-        agent: AgentId,
-        prefix: &str,
-        after: Option<&str>,
-        limit: usize,
-    ) -> Result<Vec<String>, LedgerError> {
-        let content = self.content.lock().unwrap();
-        let own = content.kv.keys().filter(|(of, key)| {
-            *of == agent && key.starts_with(prefix) && after.is_none_or(|after| **key > *after)
-        });
-        Ok(own.map(|(_, key)| key.clone()).take(limit).collect())
-    }
-
-    fn save_agent(&self, record: AgentRecord) -> BoxFuture<'static, Result<u64, LedgerError>> {
-        let mut content = match self.write() {
-            Ok(content) => content,
-            Err(error) => return Box::pin(async move { Err(error) }),
-        };
-        done(content.save(record))
-    }
-
-    fn save_migrated(
-        &self,
-        record: AgentRecord,
-        writes: Writes,
-    ) -> BoxFuture<'static, Result<u64, LedgerError>> {
-        match self.write() {
-            Ok(mut content) => {
-                content.write_keys(record.id, writes);
-                done(content.save(record))
-            }
-            Err(error) => Box::pin(async move { Err(error) }),
-        }
-    }
-
-    fn remove_agent(
-        &self,
-        agent: AgentId,
-        _at_ms: u64,
-    ) -> BoxFuture<'static, Result<u64, LedgerError>> {
-        let sequence = {
-            let mut content = self.content.lock().unwrap();
-            content.agents.remove(&agent);
-            content.next += 1;
-            content.next
-        };
-        let removals = Arc::clone(&self.removals);
-        Box::pin(async move {
-            let _passed = removals.acquire().await;
-            Ok(sequence)
-        })
-    }
-
-    fn agents(&self) -> Result<Vec<AgentRecord>, LedgerError> {
-        let content = self.content.lock().unwrap();
-        let mut agents: Vec<_> = content.agents.values().cloned().collect();
-        agents.sort_by(|one, other| one.address.cmp(&other.address));
-        Ok(agents)
-    }
-
-    fn put_dead_letter(&self, letter: DeadLetter) -> BoxFuture<'static, Result<(), LedgerError>> {
-        self.content.lock().unwrap().letters.push(letter);
-        done(())
+    unchanged! {
+        fn stored(message: MessageId) -> Written<()>;
+        fn forget_requests(requests: &[MessageId]) -> ();
+        fn next_pending(agent: AgentId, after: u64) -> Result<Option<u64>, LedgerError>;
+        fn position_of(message: MessageId) -> Result<Option<(AgentId, u64)>, LedgerError>;
+        fn committed_envelope(message: MessageId) -> Result<Option<Arc<Envelope>>, LedgerError>;
+        fn indexed(prefix: &str, after: Option<&str>, limit: usize) -> Result<Vec<(String, AgentId)>, LedgerError>;
+        fn outboxes() -> Result<Vec<OutboxId>, LedgerError>;
+        fn has_unsent(outbox: AgentId, conversation: ConversationId) -> Result<bool, LedgerError>;
+        fn upgrade_outboxes() -> Written<()>;
+        fn keyed_request(request: MessageId) -> Result<Option<KeyedRequest>, LedgerError>;
+        fn kept_bytes(agent: AgentId) -> Result<u64, LedgerError>;
+        fn tenant_storage(tenant: &TenantId) -> TenantStorage;
+        fn queue_size(queue: AgentId) -> Result<QueueSize, LedgerError>;
+        fn kv_keys(agent: AgentId, prefix: &str, after: Option<&str>, limit: usize) -> Result<Vec<String>, LedgerError>;
+        fn entity(entity: &EntityRef) -> Result<Option<EntityRecord>, LedgerError>;
+        fn entity_totals(agent: AgentId) -> Result<EntityTotals, LedgerError>;
+        fn entities(shard: AgentId, prefix: &str, after: Option<&str>, limit: usize) -> Result<Vec<(EntityId, EntityRecord)>, LedgerError>;
+        fn entity_topics(shard: AgentId) -> Result<BTreeSet<(Topic, EntityId)>, LedgerError>;
+        fn find_entities(agent: AgentId, query: EntityQuery, cursor: Option<&str>, limit: usize) -> Result<EntityPage, LedgerError>;
+        fn delete_entity(entity: EntityRef, deletion: Deletion) -> Written<bool>;
+        fn agents() -> Result<Vec<AgentRecord>, LedgerError>;
+        fn put_dead_letter(letter: DeadLetter) -> Written<()>;
     }
 }

@@ -1,4 +1,4 @@
-//! Whole supervision trees with a ledger in memory, closures as programs and paused time.
+//! Whole supervision trees with the real ledger on a disk in memory, closures as programs and paused time.
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on is to stop")]
 
 mod arriving;
@@ -8,6 +8,7 @@ mod calls;
 mod channel;
 mod crashes;
 mod denied;
+mod disk;
 mod drain;
 mod entities;
 mod eviction;

@@ -91,6 +91,15 @@ impl Recording {
         self.wake();
     }
 
+    /// The same within a reaction, which cannot wait for the commit.
+    fn replay_at_once(&self, content: &str) {
+        let ledger = &self.stage.ledger;
+        let agent = ledger.agents().unwrap().pop().unwrap().id;
+        let early = ledger.accept_early(agent, &self.envelope(content)).unwrap();
+        assert!(early.committed.now_or_never().is_none());
+        self.wake();
+    }
+
     fn wake(&self) {
         let gateway = &self.stage.tree.gateway;
         gateway.wake(gateway.node_home(), &RECORDER.parse().unwrap());
@@ -158,7 +167,7 @@ async fn messages_keep_their_place_although_the_mailbox_has_none_to_announce_the
             _ => return,
         };
         sender.send(sent).now_or_never().unwrap();
-        sender.replay(replayed).now_or_never().unwrap();
+        sender.replay_at_once(replayed);
     };
     assert!(node.during.set(Box::new(hook)).is_ok());
     start();

@@ -72,7 +72,7 @@ async fn agent_recovers_after_the_disk_was_full_for_an_hour() {
     };
     let soon = tokio::time::timeout(Duration::from_secs(10), kept).await;
     soon.expect("the agent recovers as soon as the disk has space");
-    assert!(stage.ledger.content.lock().unwrap().letters.is_empty());
+    assert!(stage.ledger.letters().is_empty());
 }
 
 #[tokio::test(start_paused = true)]
@@ -122,7 +122,7 @@ async fn read_error_of_the_node_makes_no_dead_letter() {
     while tries.load(Ordering::Relaxed) <= 50 {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    assert!(stage.ledger.content.lock().unwrap().letters.is_empty());
+    assert!(stage.ledger.letters().is_empty());
 }
 
 /// Its memory could hold "the key does not exist", and the next reaction would overwrite the stored value.

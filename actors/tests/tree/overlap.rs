@@ -6,7 +6,7 @@ use caxton_actors::{
     envelope::{Delivery, Envelope, Performative},
     gateway::RequestError,
     new_message::NewMessage,
-    ports::{Ids as _, LedgerError},
+    ports::Ids as _,
 };
 use tokio::task::JoinHandle;
 use tokio_util::task::TaskTracker;
@@ -54,7 +54,7 @@ async fn reactions_overlap_and_are_answered_after_their_commit() {
     pass(5).await;
     assert_eq!(stage.keys(), ["one/n=3"]);
     assert!(replies.iter().all(|reply| !reply.is_finished()));
-    stage.ledger.end_commits(Ok(()));
+    stage.ledger.release_commits();
     for (reply, expected) in replies.into_iter().zip(["1", "2", "3", ""]) {
         assert_eq!(text(reply).await, expected);
     }
@@ -78,7 +78,7 @@ async fn lost_commit_takes_the_later_reactions_and_the_instance_with_it() {
     let durable = request(&stage, &[add("n")], Delivery::AtLeastOnce).await;
     let writing = request(&stage, &[add("n")], Delivery::AtMostOnce).await;
     let reading = request(&stage, &[], Delivery::AtMostOnce).await;
-    stage.ledger.end_commits(Err(LedgerError::DiskFull));
+    stage.ledger.lose_commits();
     assert!(matches!(
         durable.await.unwrap(),
         Err(RequestError::Refused(_))
@@ -119,7 +119,7 @@ async fn calls_wait_for_the_commit_of_what_their_reaction_has_read() {
         };
         let is_stored = stage.all_keys().keys().any(|key| key.contains("ask/"));
         assert!(!is_asked() && !is_stored);
-        stage.ledger.end_commits(Ok(()));
+        stage.ledger.release_commits();
         assert_eq!(text(reply).await, "1");
         assert!(is_asked());
     }
@@ -137,7 +137,7 @@ async fn external_call_after_a_lost_reaction_is_refused() {
             .await
     });
     pass(1).await;
-    stage.ledger.end_commits(Err(LedgerError::DiskFull));
+    stage.ledger.lose_commits();
     assert!(call.await.unwrap().is_err());
 }
 
@@ -149,8 +149,9 @@ async fn agent_waits_after_a_message_that_a_later_durable_one_could_overtake() {
     let first = request(&stage, &steps, Delivery::AtMostOnce).await;
     let second = request(&stage, &[add("n")], Delivery::AtMostOnce).await;
     pass(1).await;
-    assert_eq!(stage.keys(), ["one/n=1"]);
-    stage.ledger.end_commits(Ok(()));
+    // Nothing was applied early.
+    assert_eq!(stage.keys(), [""; 0]);
+    stage.ledger.release_commits();
     assert_eq!([text(first).await, text(second).await], ["1", "2"]);
 }
 
@@ -165,6 +166,6 @@ async fn operator_changes_keys_of_the_runtime_only_after_the_commits() {
     let ended = TaskTracker::new().spawn(async move { gateway.unsubscribe(&port, &topic).await });
     pass(1).await;
     assert!(!ended.is_finished());
-    stage.ledger.end_commits(Ok(()));
+    stage.ledger.release_commits();
     ended.await.unwrap().unwrap();
 }

@@ -225,7 +225,7 @@ async fn failed_request_of_a_removed_agent_becomes_a_dead_letter() {
     registry.remove(ASKER.parse().unwrap()).await.unwrap();
     let started = registry.set_desired(HELPER.parse().unwrap(), Desired::Running);
     started.await.unwrap();
-    until(|| stage.ledger.content.lock().unwrap().letters.len() == 1).await;
+    until(|| stage.ledger.letters().len() == 1).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -182,7 +182,7 @@ async fn timeout_report_that_the_program_fails_on_becomes_a_dead_letter() {
     let stage = stage.restarted().await;
     tokio::time::sleep(Duration::from_secs(60)).await;
     assert!(received.nothing_more());
-    let letters = &stage.ledger.content.lock().unwrap().letters;
+    let letters = stage.ledger.letters();
     assert_eq!(letters.len(), 1);
     assert_eq!(letters[0].kind, "trap");
 }

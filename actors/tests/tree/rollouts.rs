@@ -14,6 +14,8 @@ use caxton_actors::{
     registry::{Deployment, RegistryError},
 };
 
+use caxton_actors::ports::Ledger as _;
+
 use crate::{
     script::{pass, trap},
     stage::{Move, Stage, draft},
@@ -364,16 +366,17 @@ async fn migration_changes_the_keys_together_with_the_version_or_not_at_all() {
     );
     send(&stage, 1).await;
     assert_eq!(stage.keys(), ["ann/1=4"]);
-    *stage.ledger.history.lock().unwrap() = Some(Vec::new());
+    stage.ledger.begin_history();
     deploy(&stage, FORMAT_2, |_| {}).await.unwrap();
     send(&stage, 1).await;
     assert_eq!(stage.keys(), ["ann/4=1", "ann/moved=4"]);
-    for content in stage.ledger.history.lock().unwrap().take().unwrap() {
-        let is_migrated = content.kv.keys().any(|(_, key)| key == "moved");
+    for crashed in stage.after_each_crash() {
+        let is_migrated = crashed.kv().keys().any(|(_, key)| key == "moved");
         assert!(
-            content
-                .agents
-                .values()
+            crashed
+                .agents()
+                .unwrap()
+                .iter()
                 .all(|record| (record.current == 2) == is_migrated)
         );
     }

@@ -114,10 +114,7 @@ fn state_of(stage: &Stage, run: MessageId) -> &'static str {
 fn journal_bytes(stage: &Stage) -> usize {
     stage
         .ledger
-        .content
-        .lock()
-        .unwrap()
-        .kv
+        .kv()
         .iter()
         .filter(|((_, key), _)| key.starts_with("\u{1}ask/"))
         .map(|(_, value)| value.len())
@@ -252,7 +249,7 @@ async fn reply_whose_label_names_a_row_of_a_run_is_a_dead_letter() {
     .await;
     start_run(&stage).await;
     pass(100).await;
-    let keys = stage.ledger.content.lock().unwrap().kv.clone();
+    let keys = stage.ledger.kv();
     let (_, row) = keys
         .keys()
         .find_map(|(_, key)| key.split_once("/run/"))
@@ -302,11 +299,10 @@ async fn page_without_a_wanted_run_of_a_moving_agent_is_incomplete() {
     assert_eq!(listed(true), (1, false));
     // As during a move, the owner of the rows does not run in their ledger.
     let owner = stage.world.agent();
-    let rows = std::mem::take(&mut stage.ledger.content.lock().unwrap().kv);
-    stage.ledger.content.lock().unwrap().kv = rows
-        .into_iter()
-        .map(|((_, key), value)| ((owner, key), value))
-        .collect();
+    let rows = stage.ledger.kv().into_iter();
+    let rows = rows.map(|((_, key), value)| (key, Some(value))).collect();
+    stage.ledger.clear_keys().await;
+    stage.ledger.write_keys(owner, rows).await;
     assert_eq!([true, false].map(listed), [(0, true), (0, false)]);
 }
 
@@ -328,7 +324,7 @@ async fn runs_before_the_last_thousand_are_kept_until_their_time_has_passed() {
     let (gateway, mut ids) = (stage.tree.gateway.clone(), Vec::new());
     let mut expiry = JoinSet::new();
     expiry.spawn(async move { gateway.expire_runs().await });
-    let keys = || stage.ledger.content.lock().unwrap().kv.len();
+    let keys = || stage.ledger.kv().len();
     let mut keys_of_thousand = 0;
     for number in 0..1_300 {
         ids.push(send(&stage, if number == 0 { "call" } else { "" }).await);
@@ -500,7 +496,7 @@ async fn waiting_run_compensates_after_its_reply_by_and_its_sender_gets_the_time
             ("cancelled", 0)
         );
         assert_eq!(*answers.lock().unwrap(), ["too-late"]);
-        let keys = stage.ledger.content.lock().unwrap().kv.clone();
+        let keys = stage.ledger.kv();
         assert_eq!(keys.keys().any(|(_, key)| key == "undone"), is_committed);
     }
 }
@@ -520,10 +516,10 @@ async fn agent_that_asks_without_a_journal_reads_no_keys_of_runs() {
     stage.deploy(JOB, &[]).await;
     send(&stage, "ask").await;
     pass(100).await;
-    stage.ledger.content.lock().unwrap().run_keys_read = 0;
+    let read = || stage.ledger.run_keys_read.load(Ordering::Relaxed);
+    let before = read();
     start_run(&stage).await;
-    let content = stage.ledger.content.lock().unwrap();
-    assert_eq!((content.pending.len(), content.run_keys_read), (0, 0));
+    assert_eq!((stage.ledger.pending_count(), read()), (0, before));
 }
 
 #[tokio::test(start_paused = true)]
@@ -560,13 +556,12 @@ async fn queue_of_waiting_runs_is_not_read_again_for_each() {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     pass(620).await;
-    let content = stage.ledger.content.lock().unwrap();
-    assert_eq!((content.pending.len(), content.letters.len()), (0, 0));
-    assert!(
-        content.messages_read < 300 * 299 / 2,
-        "{}",
-        content.messages_read
+    assert_eq!(
+        (stage.ledger.pending_count(), stage.letters().len()),
+        (0, 0)
     );
+    let read = stage.ledger.messages_read.load(Ordering::Relaxed);
+    assert!(read < 300 * 299 / 2, "{read}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -582,14 +577,12 @@ async fn reply_by_counts_from_the_start_of_a_replay_in_all_its_attempts() {
     .await;
     start_run(&stage).await;
     let replay_ms = stage.world.now_ms();
-    {
-        let mut content = stage.ledger.content.lock().unwrap();
-        let agent = *content.agents.keys().next().unwrap();
-        content.replay(agent);
-    }
+    let agent = stage.ledger.agents().unwrap()[0].id;
+    stage.ledger.replay(agent).await;
     let _stage = stage.restarted().await;
     pass(10).await;
     let starts = starts.lock().unwrap();
-    assert_eq!(*starts, [[starts[0]; 3], [starts[3]; 3]].concat());
+    // A replay begins with the second attempt.
+    assert_eq!(*starts, [&[starts[0]; 3][..], &[starts[3]; 2]].concat());
     assert!(starts[0] < replay_ms && replay_ms <= starts[3]);
 }

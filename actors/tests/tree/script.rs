@@ -18,6 +18,8 @@ use caxton_actors::{
 use caxton_capabilities::{Principal, Topic};
 use serde::{Deserialize, Serialize};
 
+use caxton_actors::ports::Ledger as _;
+
 use crate::stage::{Move, Scene, Stage, World, draft};
 
 /// One step. Agents are named without their tenant, `acme`.
@@ -287,9 +289,14 @@ impl Stage {
 
     /// The keys of all agents as `AGENT/KEY`, also those of the runtime.
     pub(crate) fn all_keys(&self) -> BTreeMap<String, String> {
-        let content = self.ledger.content.lock().unwrap();
-        let keys = content.kv.iter().map(|((agent, key), value)| {
-            let agent = &content.agents.get(agent).unwrap().address.agent;
+        let (agents, keys) = (self.ledger.agents().unwrap(), self.ledger.kv());
+        let keys = keys.iter().map(|((agent, key), value)| {
+            let agent = &agents
+                .iter()
+                .find(|one| one.id == *agent)
+                .unwrap()
+                .address
+                .agent;
             (
                 format!("{agent}/{key}"),
                 String::from_utf8_lossy(value).into_owned(),
@@ -309,12 +316,8 @@ impl Stage {
 
     /// The kinds of the dead letters.
     pub(crate) fn letters(&self) -> Vec<String> {
-        let content = self.ledger.content.lock().unwrap();
-        content
-            .letters
-            .iter()
-            .map(|letter| letter.kind.clone())
-            .collect()
+        let letters = self.ledger.letters().into_iter();
+        letters.map(|letter| letter.kind).collect()
     }
 }
 

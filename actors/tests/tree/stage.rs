@@ -35,7 +35,7 @@ use futures_util::future::BoxFuture;
 use tokio::{sync::Semaphore, time::Instant};
 use uuid::Uuid;
 
-use crate::ledger::Memory;
+use crate::ledger::TestLedger;
 
 /// What a program does next.
 #[expect(clippy::large_enum_variant, reason = "one exists at a time")]
@@ -80,6 +80,7 @@ pub(crate) const WAIT: Duration = Duration::from_secs(60);
 pub(crate) struct World {
     zero: Instant,
     next: AtomicU64,
+    queue_max: u64,
     /// Seconds by which the wall clock was set.
     pub(crate) step_s: AtomicI64,
     pub(crate) confirmed_ms: Mutex<Option<u64>>,
@@ -379,7 +380,7 @@ impl TokenAuthority for Issuing {
 pub(crate) struct Stage {
     pub(crate) tree: Tree,
     pub(crate) world: Arc<World>,
-    pub(crate) ledger: Arc<Memory>,
+    pub(crate) ledger: Arc<TestLedger>,
     pub(crate) cast: Arc<Cast>,
 }
 
@@ -390,7 +391,13 @@ impl Stage {
 
     /// A tree whose ids begin after `last`, so that two trees have different ones.
     pub(crate) async fn with_ids_after(last: u64) -> Self {
+        Self::with_queues_of(QUEUE_MAX, last).await
+    }
+
+    /// The same with queues that are full at so many messages.
+    pub(crate) async fn with_queues_of(queue_max: u64, last: u64) -> Self {
         let world = World {
+            queue_max,
             zero: Instant::now(),
             next: AtomicU64::new(last),
             step_s: AtomicI64::new(0),
@@ -400,23 +407,26 @@ impl Stage {
             denied: Mutex::default(),
             refused: Mutex::default(),
         };
-        Self::on(Arc::new(world), Arc::default(), Arc::default()).await
+        let world = Arc::new(world);
+        let ledger = TestLedger::new(world.clone());
+        Self::on(world, ledger, Arc::default()).await
     }
 
     /// Another node, which has the same programs.
     pub(crate) async fn beside(&self) -> Self {
         let (world, cast) = (Arc::clone(&self.world), Arc::clone(&self.cast));
-        Self::on(world, Arc::default(), cast).await
+        let ledger = TestLedger::new(world.clone());
+        Self::on(world, ledger, cast).await
     }
 
-    pub(crate) async fn on(world: Arc<World>, ledger: Arc<Memory>, cast: Arc<Cast>) -> Self {
+    pub(crate) async fn on(world: Arc<World>, ledger: Arc<TestLedger>, cast: Arc<Cast>) -> Self {
         Self::with_store(world, Arc::clone(&ledger), cast, ledger).await
     }
 
-    /// A tree that uses `store` in place of its ledger in memory.
+    /// A tree that uses `store` in place of `ledger`.
     pub(crate) async fn with_store(
         world: Arc<World>,
-        ledger: Arc<Memory>,
+        ledger: Arc<TestLedger>,
         cast: Arc<Cast>,
         store: Arc<dyn Ledger>,
     ) -> Self {
@@ -434,7 +444,7 @@ impl Stage {
                 entity_instances_max: 4,
                 message_bytes_max: 1 << 20,
                 mailbox_max: 64,
-                queue_max: QUEUE_MAX,
+                queue_max: world.queue_max,
                 tenant_bytes_max: 1 << 20,
             },
             retry: RetryPolicy {
@@ -471,6 +481,13 @@ impl Stage {
     pub(crate) async fn restarted(self) -> Self {
         self.tree.stop(Duration::from_secs(1)).await;
         Self::on(self.world, self.ledger, self.cast).await
+    }
+
+    /// The ledgers that a crash before each commit since [`TestLedger::begin_history`] would have left.
+    pub(crate) fn after_each_crash(&self) -> impl Iterator<Item = Arc<TestLedger>> {
+        let images = self.ledger.take_history();
+        assert!(!images.is_empty());
+        (images.into_iter()).map(|image| TestLedger::on(image, self.world.clone()))
     }
 
     pub(crate) fn deployment(name: &str, program: u8, protocols: &[Protocol]) -> Deployment {

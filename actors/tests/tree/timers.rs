@@ -230,7 +230,7 @@ async fn every_start_of_an_agent_arms_its_schedule() {
             "start {start}"
         );
         for desired in [Desired::Stopped, Desired::Running] {
-            stage.ledger.content.lock().unwrap().kv.clear();
+            stage.ledger.clear_keys().await;
             stage
                 .tree
                 .registry

@@ -56,7 +56,7 @@ impl Deref for Site {
 async fn restarted(stage: &Stage, store: &Store) -> Stage {
     stage.tree.stop(Duration::from_secs(60)).await;
     let (world, cast) = (Arc::clone(&stage.world), Arc::clone(&stage.cast));
-    Stage::with_store(world, Arc::default(), cast, store.ledger()).await
+    Stage::with_store(world, Arc::clone(&stage.ledger), cast, store.ledger()).await
 }
 
 impl Site {
