@@ -21,6 +21,13 @@ fn result(printed: &str) -> (&str, usize) {
     (hash, rest.split(' ').next().unwrap().parse().unwrap())
 }
 
+fn assert_reached(printed: &str, branch: &str) {
+    assert!(
+        printed.contains(branch),
+        "no run reaches `{branch}`: {printed}"
+    );
+}
+
 #[test]
 fn random_runs_break_no_invariant() {
     let seeds = few_or_all(10, 40);
@@ -35,14 +42,16 @@ fn random_runs_break_no_invariant() {
         "a repeated attempt has found a result in its journal",
         "a run has left memory to wait",
         "a client was refused: busy",
-        "an agent has moved",
-        "the vault was restored",
     ] {
-        assert!(
-            printed.contains(branch),
-            "no run reaches `{branch}`: {printed}"
-        );
+        assert_reached(&printed, branch);
     }
+}
+
+#[test]
+fn moves_and_a_restore_under_random_faults_break_no_invariant() {
+    let printed = simulate("--scenario=moves_and_restore --seeds=2 --reached");
+    assert_reached(&printed, "an agent has moved");
+    assert_reached(&printed, "the vault was restored");
 }
 
 #[test]

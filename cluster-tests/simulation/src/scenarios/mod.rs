@@ -35,6 +35,7 @@ macro_rules! scenarios {
 
 scenarios![
     random::random,
+    random::moves_and_restore,
     leaders::splits,
     leaders::handover,
     leaders::deposed_leader,

@@ -13,6 +13,16 @@ use crate::{
 };
 
 pub(super) async fn random(settings: Settings) -> Result<usize, Violation> {
+    drawn(settings, 50).await
+}
+
+/// A random run in which the operator certainly moves agents and restores one.
+pub(super) async fn moves_and_restore(settings: Settings) -> Result<usize, Violation> {
+    drawn(settings, 100).await
+}
+
+/// `percent` is the chance of moves, and that of a restore.
+async fn drawn(settings: Settings, percent: u64) -> Result<usize, Violation> {
     let nodes = chance::pick(&[3, 3, 3, 4, 5]);
     cluster::found(settings.nodes.unwrap_or(nodes), Limits::draw()).await?;
     operator::deploy_all().await?;
@@ -33,8 +43,9 @@ pub(super) async fn random(settings: Settings) -> Result<usize, Violation> {
     let clients: Vec<_> = (0..clients).map(client).collect();
     let operating =
         chance::percent(70).then(|| tokio::spawn(operator::keep_operating(enough.clone())));
-    let moving = chance::percent(50).then(|| tokio::spawn(operator::keep_moving(enough.clone())));
-    let restoring = chance::percent(50).then(|| tokio::spawn(restore::roll_back_vault()));
+    let moving =
+        chance::percent(percent).then(|| tokio::spawn(operator::keep_moving(enough.clone())));
+    let restoring = chance::percent(percent).then(|| tokio::spawn(restore::roll_back_vault()));
 
     faults.inject(chance::number(2..=6)).await?;
     cluster::heal();
