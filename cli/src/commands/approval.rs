@@ -4,14 +4,14 @@ use std::io::Write as _;
 
 use caxton_api::{
     paths::{self, fill},
-    types::{Approval, NewDecision},
+    types::{Approval, NewDecision, NewRefusal},
 };
 use jiff::Timestamp;
 use reqwest::Method;
 
 use super::{App, confirm::Question, ids, run::list, watched};
 use crate::{
-    args::{ApprovalCommand, Decide},
+    args::ApprovalCommand,
     client::{Client, Request},
     error::CliError,
     exit::Exit,
@@ -41,15 +41,18 @@ pub(super) async fn run(app: &App, command: ApprovalCommand) -> Result<Exit, Cli
             })
             .await
         }
-        ApprovalCommand::Approve { mut decision, yes } => {
+        ApprovalCommand::Approve { decision, yes } => {
             let shown = fetch(&client, &whole_id(&client, &decision.approval).await?).await?;
             // Beside the prompt. --quiet and -o json do not hide what the operator is asked about.
             if app.terminal.format.is_human() || (!yes && app.terminal.can_ask()) {
                 writeln!(app.terminal.err(), "{}", describe(&shown)?)?;
             }
-            // SECURITY: the node accepts the decision only for the call that was shown.
-            decision.digest.get_or_insert(shown.digest);
-            let request = request(paths::APPROVAL_APPROVE, &shown.id, decision, None)?;
+            let path = fill(paths::APPROVAL_APPROVE, &[&shown.id]);
+            let request = Request::new(Method::POST, path).json(&NewDecision {
+                reason: decision.reason,
+                // SECURITY: the node accepts the decision only for the call that was shown.
+                digest: decision.digest.or(Some(shown.digest)),
+            })?;
             let effect = &format!("approves the call `{}` of {}", shown.target, shown.agent);
             Question {
                 effect,
@@ -62,12 +65,13 @@ pub(super) async fn run(app: &App, command: ApprovalCommand) -> Result<Exit, Cli
         }
         ApprovalCommand::Refuse { decision, message } => {
             let id = whole_id(&client, &decision.approval).await?;
-            decide(
-                app,
-                &client,
-                request(paths::APPROVAL_REFUSE, &id, decision, message)?,
-            )
-            .await
+            let path = fill(paths::APPROVAL_REFUSE, &[&id]);
+            let request = Request::new(Method::POST, path).json(&NewRefusal {
+                reason: decision.reason,
+                message,
+                digest: decision.digest,
+            })?;
+            decide(app, &client, request).await
         }
     }
 }
@@ -118,20 +122,6 @@ fn describe(approval: &Approval) -> Result<String, CliError> {
         ));
     }
     Ok(text)
-}
-
-fn request(
-    path: &str,
-    id: &str,
-    decision: Decide,
-    message: Option<String>,
-) -> Result<Request, CliError> {
-    let Decide { reason, digest, .. } = decision;
-    Request::new(Method::POST, fill(path, &[id])).json(&NewDecision {
-        reason,
-        message,
-        digest,
-    })
 }
 
 async fn decide(app: &App, client: &Client, request: Request) -> Result<Exit, CliError> {

@@ -73,8 +73,8 @@ pub use remote::{
     Session, TerminateAll, Terminated,
 };
 pub use runs::{
-    Approval, ApprovalDecision, CancelRun, EarlierRefusal, NewDecision, PromiseValue, Run,
-    RunCancellation, RunStep,
+    Approval, ApprovalDecision, CancelRun, EarlierRefusal, NewDecision, NewRefusal, PromiseValue,
+    Run, RunCancellation, RunStep,
 };
 pub use triggers::{Publication, Publish, Published, RefusedCopy, Schedule, Timer};
 

@@ -14,7 +14,8 @@ use super::{
 use crate::{
     queries::{ApprovalsQuery, RunQuery, RunsQuery, StatementQuery},
     types::{
-        Approval, CancelRun, NewDecision, PromiseValue, ReplyEvent, Run, RunReceipt, StatementProof,
+        Approval, CancelRun, NewDecision, NewRefusal, PromiseValue, ReplyEvent, Run, RunReceipt,
+        StatementProof,
     },
 };
 
@@ -146,7 +147,6 @@ fn approvals() -> Vec<Operation> {
         post(id, path)
             .access(Access::OneOf(&[Approve]))
             .merged(Merge::Run)
-            .optional_body::<NewDecision>()
             .json::<Approval>(200, "The approval with this decision")
             .status(
                 409,
@@ -170,9 +170,11 @@ fn approvals() -> Vec<Operation> {
             .json::<Approval>(200, "The approval")
             .status(503, NOT_SEARCHED),
         decision("grant_approval", APPROVAL_APPROVE)
+            .optional_body::<NewDecision>()
             .doc("Approves a held call. Each operator counts once, whichever credential they use.")
             .changes(&[ApprovalGranted]),
         decision("refuse_approval", APPROVAL_REFUSE)
+            .optional_body::<NewRefusal>()
             .doc("Refuses a held call, which then fails as `denied`.")
             .changes(&[ApprovalRefused]),
     ]

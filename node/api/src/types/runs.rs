@@ -259,7 +259,7 @@ impl std::fmt::Display for EarlierRefusal {
     }
 }
 
-/// A request to approve or refuse a held call.
+/// A request to approve a held call.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
@@ -267,7 +267,20 @@ pub struct NewDecision {
     /// An internal note for the audit log and other approvers: one line of at most 200 characters.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// Only for a refusal: one such line for the program, which may pass it on to the sender.
+    /// Decide only if the call has this digest.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub digest: Option<String>,
+}
+
+/// A request to refuse a held call.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+pub struct NewRefusal {
+    /// An internal note for the audit log and other approvers: one line of at most 200 characters.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+    /// One such line for the program, which may pass it on to the sender.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
     /// Decide only if the call has this digest.

@@ -2,7 +2,7 @@
 
 use axum::Json;
 use caxton_actors::runs::{Approval, ApprovalState, Decision, FoundRun, SignalError, Words};
-use caxton_api::types::{self, NewDecision};
+use caxton_api::types::{self, NewDecision, NewRefusal};
 use caxton_capabilities::{Digest, MessageId, PolicyAction};
 use tokio::task::spawn_blocking;
 
@@ -51,11 +51,17 @@ pub(crate) async fn get_approval(call: &Call) -> Answer<Json<types::Approval>> {
 }
 
 pub(crate) async fn grant_approval(call: &Call) -> Answer<Plan<'_>> {
-    decide(call, true).await
+    let NewDecision { reason, digest } = call.body()?;
+    decide(call, true, reason, digest, String::new()).await
 }
 
 pub(crate) async fn refuse_approval(call: &Call) -> Answer<Plan<'_>> {
-    decide(call, false).await
+    let NewRefusal {
+        reason,
+        message,
+        digest,
+    } = call.body()?;
+    decide(call, false, reason, digest, line("message", message)?).await
 }
 
 fn parse_digest(text: &str) -> Answer<Digest> {
@@ -63,18 +69,13 @@ fn parse_digest(text: &str) -> Answer<Digest> {
     digest.ok_or_else(|| Failure::invalid("digest must be `sha256:` and 64 hexadecimal digits"))
 }
 
-async fn decide(call: &Call, is_approved: bool) -> Answer<Plan<'_>> {
-    let NewDecision {
-        reason,
-        message,
-        digest,
-    } = call.body()?;
-    let message = line("message", message)?;
-    if is_approved && !message.is_empty() {
-        return Err(Failure::invalid(
-            "only a refusal has a `message`: an approved call is just made",
-        ));
-    }
+async fn decide(
+    call: &Call,
+    is_approved: bool,
+    reason: Option<String>,
+    digest: Option<String>,
+    message: String,
+) -> Answer<Plan<'_>> {
     let digest = digest.as_deref().map(parse_digest).transpose()?;
     let change = change_record(&call.context.seen(&call.caller), reason)?;
     let (run, mut planned) = find_approval(call).await?;
