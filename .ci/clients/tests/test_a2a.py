@@ -143,3 +143,21 @@ def test_stream_replaces_its_parts_after_a_kill(restarting, job, name):
     events = use(url, "jobs", work)
     assert artifacts_in(events)["parts"] == words("r", 8)
     assert events[-1].status_update.status.state == State.TASK_STATE_COMPLETED
+
+
+def test_subscription_continues_after_a_kill(restarting, job, name):
+    node, url = apart(restarting, job)
+    script = "part-now a\npromise paid\ncheck"
+    [started] = use(url, "jobs", lambda client: send(client, script, context_id=name), streaming=False, polling=True)
+
+    async def work(client):
+        events, stream = [], client.subscribe(a2a.SubscribeToTaskRequest(id=started.task.id))
+        while not artifacts_in(events):
+            events.append(await anext(stream))
+        restarting.kill(node)
+        await client.cancel_task(a2a.CancelTaskRequest(id=started.task.id))
+        return events + [event async for event in stream]
+
+    events = use(url, "jobs", work)
+    assert artifacts_in(events)["parts"] == "a"
+    assert events[-1].status_update.status.state == State.TASK_STATE_CANCELED

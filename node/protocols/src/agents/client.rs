@@ -8,7 +8,7 @@ use caxton_api::{
     paths::{self, fill},
     types::{Card, Message, Page, Problem, Run, SendMessage, Sent},
 };
-use http::{Method, header};
+use http::{Method, header, request::Builder};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
@@ -37,8 +37,7 @@ impl Client {
         Self { api }
     }
 
-    async fn attempt(&self, method: Method, path: &str, body: Bytes) -> Result<Body, Refusal> {
-        let mut request = http::Request::builder().method(method).uri(path);
+    async fn attempt(&self, mut request: Builder, body: Bytes) -> Result<Body, Refusal> {
         if !body.is_empty() {
             request = request.header(header::CONTENT_TYPE, "application/json");
         }
@@ -57,12 +56,17 @@ impl Client {
     }
 
     async fn request(&self, method: Method, path: &str, body: Bytes) -> Result<Body, Refusal> {
+        let head = || Builder::new().method(method.clone()).uri(path);
+        self.repeat(head, body).await
+    }
+
+    async fn repeat(&self, head: impl Fn() -> Builder, body: Bytes) -> Result<Body, Refusal> {
         let deadline = Instant::now() + FAILOVER;
         let may_pass = |refusal: &Refusal| {
             [codes::NOT_READY.code, codes::NO_ANSWER.code].contains(&&*refusal.code)
         };
         loop {
-            match self.attempt(method.clone(), path, body.clone()).await {
+            match self.attempt(head(), body.clone()).await {
                 Err(refusal) if may_pass(&refusal) && Instant::now() < deadline => {
                     sleep(PAUSE).await
                 }
@@ -168,10 +172,17 @@ impl Client {
         read(self.get(&(fill(paths::RUN, &[id]) + "?brief=true")).await?).await
     }
 
+    /// The stream of a run ends when its node can no longer read the run, so it is opened again after its last event.
     pub(super) async fn stream_run(&self, id: &str) -> Result<Events, Refusal> {
-        self.get(&fill(paths::RUN_STREAM, &[id]))
-            .await
-            .map(Events::new)
+        let (client, path) = (self.clone(), fill(paths::RUN_STREAM, &[id]));
+        let body = self.get(&path).await?;
+        Ok(Events::new(body).with_reopening(move |last_id| {
+            let (client, path) = (client.clone(), path.clone());
+            Box::pin(async move {
+                let head = || Builder::new().uri(&path).header("last-event-id", &last_id);
+                client.repeat(head, Bytes::new()).await
+            })
+        }))
     }
 
     pub(super) async fn cancel_run(&self, id: &str) -> Result<(), Refusal> {
