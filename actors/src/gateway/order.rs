@@ -52,9 +52,7 @@ pub enum Refusal {
     #[error("unknown agent `{0}`")]
     UnknownReceiver(Principal),
     /// The receiver may exist on another node.
-    #[error(
-        "agent `{0}` is not known to this node, which has not caught up with its cluster since its start"
-    )]
+    #[error("agent `{0}` is not known to this node, which has not caught up with its cluster")]
     NotKnownYet(Principal),
     /// The receiver is stopped, and the message is not durable.
     #[error("agent `{}` is stopped: start it, or send the message at-least-once", .0.without_entity())]

@@ -159,6 +159,15 @@ impl Gateway {
         }
     }
 
+    /// Whether the cluster confirms that `agent` does not exist. This node's copy of the directory can lack a new agent.
+    pub(super) async fn is_certainly_absent(&self, agent: &Address) -> bool {
+        let is_current = match self.others() {
+            Some(others) => others.agents.refresh().await,
+            None => true,
+        };
+        is_current && !self.exists(agent)
+    }
+
     /// Waits some seconds until this node knows an agent that another one has just created.
     pub async fn until_found(&self, agent: &Address) {
         self.look_for(agent, FOUND_WITHIN, || true).await;

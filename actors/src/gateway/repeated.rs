@@ -84,19 +84,26 @@ impl Gateway {
     /// The request that `unsent` repeats, although its receiver is unknown now, and its reply if there is one.
     ///
     /// # Errors
-    /// The refusal, if no such request was accepted before.
+    /// The refusal, if no such request was accepted before; or the receiver may exist again.
     pub(super) async fn sent_to_removed(
         &self,
         unsent: &Arc<Envelope>,
         refusal: Refusal,
     ) -> Result<(Accepted, Option<Arc<Envelope>>), Refusal> {
-        match self.accepted_before(unsent, refusal) {
+        let earlier = match self.accepted_before(unsent, refusal) {
             Ok(accepted) => {
                 let first = self.parts().ledger.keyed_request(accepted.id);
                 let first = first.map_err(Refusal::NotDurable)?;
-                Ok((accepted, first.and_then(|first| first.reply)))
+                (accepted, first.and_then(|first| first.reply))
             }
-            Err(refusal) => self.request_of_removed(unsent).await.ok_or(refusal),
+            Err(refusal) => self.request_of_removed(unsent).await.ok_or(refusal)?,
+        };
+        // INVARIANT: a restored agent or a successor lacks the effect of that request, and voids its key only in its own ledger.
+        match unsent.receiver.as_agent() {
+            Some(agent) if !self.is_certainly_absent(agent).await => {
+                Err(Refusal::NotKnownYet(unsent.receiver.clone()))
+            }
+            Some(_) | None => Ok(earlier),
         }
     }
 

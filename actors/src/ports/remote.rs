@@ -72,6 +72,9 @@ pub trait RemoteAgents: Send + Sync + 'static {
     /// Whether agents may be missing, because this node has not caught up with the cluster since its start.
     fn is_behind(&self) -> bool;
 
+    /// Waits until this node knows all agents that were entered before the call. `false` if the cluster does not confirm that soon.
+    fn refresh(&self) -> BoxFuture<'_, bool>;
+
     /// Agents of `tenant` on other nodes that offer `service`, sorted.
     fn find(&self, tenant: &TenantId, service: &str) -> Vec<Address>;
 

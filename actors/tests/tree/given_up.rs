@@ -1,6 +1,9 @@
 //! When a message in an outbox becomes a dead letter, and when it waits although it was refused.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use caxton_actors::{envelope::Delivery, gateway::Home, ports::Ledger as _};
 use caxton_capabilities::{AccessSnapshot, Address};
@@ -132,6 +135,16 @@ async fn receiver_must_be_missing_for_three_seconds() {
     let unsent = Unsent::new().await;
     unsent.wire.agents.lock().unwrap().remove(&helper());
     assert_eq!(unsent.after(2).await, Fate::Waits);
+    assert_eq!(unsent.after(5).await, Fate::DeadLetter);
+}
+
+#[tokio::test(start_paused = true)]
+async fn receiver_that_only_an_outdated_directory_lacks_is_not_given_up() {
+    let unsent = Unsent::new().await;
+    unsent.wire.agents.lock().unwrap().remove(&helper());
+    unsent.wire.is_stale.store(true, Ordering::SeqCst);
+    assert_eq!(unsent.after(60).await, Fate::Waits);
+    unsent.wire.is_stale.store(false, Ordering::SeqCst);
     assert_eq!(unsent.after(5).await, Fate::DeadLetter);
 }
 

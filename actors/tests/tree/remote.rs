@@ -428,6 +428,18 @@ async fn node_cannot_send_as_an_agent_of_another_node() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn durable_message_of_an_agent_whose_name_another_node_has_entered_is_given_up() {
+    let (wire, one, two) = cluster().await;
+    let _received = asker(&one).await;
+    let entry = (ASKER.parse().unwrap(), name("node-3"));
+    wire.agents.lock().unwrap().extend([entry]);
+    let order = one.order(ASKER, "hello", Delivery::AtLeastOnce);
+    one.tree.gateway.send(order).await.unwrap();
+    until(|| one.ledger.letters().len() == 1).await;
+    assert_eq!(handled(&two), 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn name_of_an_agent_exists_once_in_the_cluster() {
     let (_wire, one, two) = cluster().await;
     one.play(HELPER, |_| Ok(Reaction::default()));

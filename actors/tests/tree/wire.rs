@@ -40,6 +40,8 @@ pub(crate) struct Wire {
     pub(crate) late_entry: Mutex<Option<(Address, Name)>>,
     /// The node that has issued all tokens has no copy of any partition. The entries of the agents do not show it yet.
     pub(crate) has_lost_issuer: AtomicBool,
+    /// No node can confirm that it has all entries.
+    pub(crate) is_stale: AtomicBool,
     pub(crate) is_cut: AtomicBool,
     /// Messages arrive, but not the answers to them.
     pub(crate) is_lossy: AtomicBool,
@@ -130,6 +132,10 @@ impl RemoteAgents for Side {
     fn node_of(&self, agent: &Address) -> Option<Name> {
         let agents = self.wire.agents.lock().unwrap();
         agents.get(agent).filter(|node| **node != self.own).cloned()
+    }
+
+    fn refresh(&self) -> BoxFuture<'_, bool> {
+        Box::pin(async { !self.wire.is_stale.load(Ordering::SeqCst) })
     }
 
     fn is_behind(&self) -> bool {

@@ -463,6 +463,10 @@ impl RemoteAgents for Directory {
         self.holders(partition, |holder| holder == node)
     }
 
+    fn refresh(&self) -> BoxFuture<'_, bool> {
+        Box::pin(self.parts.control.refresh())
+    }
+
     fn is_behind(&self) -> bool {
         let control = &self.parts.control;
         // A node that was killed before it stored any rows has none, and the cluster state shows a control group only once

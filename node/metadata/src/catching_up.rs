@@ -34,6 +34,12 @@ impl ControlState {
         self.write_copy().await;
     }
 
+    /// Waits until this node has all rows that were committed before the call. `false` if no leader confirms that soon.
+    pub async fn refresh(&self) -> bool {
+        let reached = timeout(ANSWER_TIMEOUT, self.reach_leader()).await;
+        reached.ok().flatten().is_some()
+    }
+
     /// Waits for a leader, and for the rows that it has now. `None` if they do not arrive soon.
     async fn reach_leader(&self) -> Option<()> {
         let mut role = self.role();

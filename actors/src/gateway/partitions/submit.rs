@@ -16,7 +16,7 @@ use tokio::{
 use crate::{
     envelope::{Delivery, Envelope},
     gateway::{
-        Accepted, BusyWith, Gateway, Home, Refusal, RequestError,
+        Accepted, AgentPort, BusyWith, Gateway, Home, Refusal, RequestError,
         remote::{in_transit, is_well_formed, on_arrival},
     },
     new_message::NewMessage,
@@ -381,6 +381,9 @@ impl Gateway {
             Some(repeated) => self.repeat_in(&home, from, repeated, Some(&receiver)),
             None => Ok(None),
         };
+        if self.may_have_void_key(&home, &envelope).await {
+            return Err(Refusal::Moved(receiver.clone()));
+        }
         if let Some(first) = earlier()? {
             return Ok(first);
         }
@@ -393,6 +396,18 @@ impl Gateway {
             earlier()?;
         }
         Ok(accepted)
+    }
+
+    /// Whether `home` remembers the request for a receiver that it no longer has, and that may exist elsewhere. That agent may have
+    /// been restored or replaced since, which only its present ledger knows.
+    async fn may_have_void_key(&self, home: &Arc<Home>, request: &Envelope) -> bool {
+        let is_here = |port: Arc<AgentPort>| Arc::ptr_eq(&port.home, home);
+        let Some(agent) = request.receiver.as_agent() else {
+            return false;
+        };
+        !self.0.routes.get(agent).is_some_and(is_here)
+            && matches!(home.ledger().keyed_request(request.id), Ok(Some(_)))
+            && !Box::pin(self.is_certainly_absent(agent)).await
     }
 
     /// Authorizes and stores a message for an agent in `home`.

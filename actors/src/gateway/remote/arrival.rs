@@ -332,13 +332,13 @@ impl Gateway {
         name.unwrap_or_else(|| from.clone())
     }
 
-    /// Checks that the node `from` can run the sender of a message to `receiver`.
+    /// Checks that the node `from` can run the sender of a message.
     fn check_sender(
         &self,
         agents: &dyn RemoteAgents,
         from: &Name,
         sender: &Address,
-        receiver: &Principal,
+        envelope: &Envelope,
     ) -> Result<(), NotDelivered> {
         let node = agents.node_of(sender);
         if node.as_ref() == Some(from) || self.is_own(from) {
@@ -355,8 +355,12 @@ impl Gateway {
             return Err(NotDelivered::unavailable(UNKNOWN_SENDER));
         }
         tracing::warn!(node = from.as_str(), %sender, "message refused: {OTHER_SENDER}");
+        // This node may have missed that the sender was unpinned or deployed again. Only the sender's node gives such a message up.
+        if envelope.delivery == Delivery::AtLeastOnce {
+            return Err(NotDelivered::unavailable(OTHER_SENDER));
+        }
         Err(NotDelivered::refused(&Refusal::NotAccepted {
-            receiver: receiver.clone(),
+            receiver: envelope.receiver.clone(),
             reason: OTHER_SENDER,
         }))
     }
@@ -385,9 +389,9 @@ impl Gateway {
             return Err(refused(&Refusal::TooLarge { bytes, max }));
         }
         match (&envelope.sender, &envelope.receiver) {
-            (Principal::Agent(sender), receiver) => {
+            (Principal::Agent(sender), _) => {
                 if let Some(agents) = agents {
-                    self.check_sender(agents, from, sender, receiver)?;
+                    self.check_sender(agents, from, sender, &envelope)?;
                 }
             }
             (Principal::Node, Principal::Agent(address)) => {

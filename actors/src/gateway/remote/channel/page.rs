@@ -17,7 +17,7 @@ use super::{Target, paced_outbox_for, stored::without_token};
 use crate::{
     envelope::{Envelope, Performative, Step},
     gateway::{
-        BusyWith, FinalAnswer, Gateway, Home, Refusal, RouteRequest,
+        AgentPort, BusyWith, FinalAnswer, Gateway, Home, Refusal, RouteRequest,
         decision::is_early,
         remote::{InboundOrder, denied, in_transit, is_about_issuer},
     },
@@ -40,8 +40,8 @@ const WINDOW: u32 = 128;
 /// A message counts once more for each such part of its content, so a window has about 16 MiB.
 const WINDOW_UNIT_BYTES: usize = 128 << 10;
 
-/// How long a receiver must be missing in the directory before its messages are given up: the copy of a node that has just
-/// begun to lead can be older than that of the former leader.
+/// How long a receiver must be missing in the directory before the cluster is asked to confirm that, and its messages are
+/// given up. The copy of a node that has just begun to lead can be older than that of the former leader.
 const MISSING_FOR: Duration = Duration::from_secs(3);
 
 const SENT_ELSEWHERE: &str = "the sender runs on another node, and only that node can send its messages to others: let the sender send the message again";
@@ -183,7 +183,7 @@ impl Gateway {
             return Ok(Sent::Nothing);
         }
         // Before messages are read, because they can be large and the node may be away for days.
-        let way = self.way(sending);
+        let way = self.way(sending).await;
         let window = match &way {
             Way::Waiting(reason) => return Ok(Sent::Refused((*reason).to_owned())),
             Way::To(node) => windows.of(Some(node)),
@@ -226,7 +226,7 @@ impl Gateway {
         })
     }
 
-    fn way(&self, sending: &mut Sending<'_>) -> Way {
+    async fn way(&self, sending: &mut Sending<'_>) -> Way {
         let agent = &sending.outbox.receiver;
         if self.decides_now().is_err() {
             return Way::Waiting("this node is starting, or out of contact with its cluster");
@@ -254,7 +254,9 @@ impl Gateway {
                         node,
                         reason: "it was removed from the cluster".into(),
                     }),
-                    None if since.elapsed() < MISSING_FOR || self.is_behind() => {
+                    None if since.elapsed() < MISSING_FOR
+                        || !Box::pin(self.is_certainly_absent(agent)).await =>
+                    {
                         Way::Waiting("the directory on this node does not have the receiver yet")
                     }
                     None => Way::Nowhere(Refusal::UnknownReceiver(receiver)),
@@ -409,9 +411,16 @@ impl Gateway {
     /// A stored message with the current token of its sender.
     fn with_authority(&self, stored: &Arc<Envelope>, to: &Name) -> Result<RemoteMessage, Refusal> {
         let sender = stored.sender.as_agent();
-        let sender = sender.filter(|sender| self.0.routes.get(sender).is_none());
-        if sender.is_some_and(|sender| self.is_elsewhere(sender)) {
-            // A dead letter whose receiver was moved: this node cannot act for the sender.
+        let is_namesake = |sender: &Address| {
+            let is_pinned = |port: Arc<AgentPort>| port.home.partition().is_none();
+            !self.is_own(to)
+                && self.0.routes.get(sender).is_some_and(is_pinned)
+                && matches!(self.target_of(sender), Some(Target::Node(_)))
+        };
+        let absent = sender.filter(|sender| self.0.routes.get(sender).is_none());
+        if absent.is_some_and(|sender| self.is_elsewhere(sender)) || sender.is_some_and(is_namesake)
+        {
+            // A dead letter whose receiver was moved, or an agent whose name another node has entered: this node cannot act for it.
             return Err(Refusal::NotAccepted {
                 receiver: stored.receiver.clone(),
                 reason: SENT_ELSEWHERE,
