@@ -21,6 +21,8 @@ use super::{
 pub(super) const ARRIVALS_MAX: u64 = 1_024;
 /// The rows of arrivals start with this.
 pub(super) const ARRIVED: &str = "arrived/";
+/// In place of a node, whose name a backup does not have.
+const RESTORED: &str = "arrived/_restored/";
 /// The ring of the rows that have come with agents from other ledgers, and its size: all that eight ledgers have of one node.
 const MOVED: (&str, u64) = ("moved-arrivals", 8 * ARRIVALS_MAX);
 /// Bytes of a fingerprint.
@@ -36,18 +38,27 @@ pub(super) struct Arrival {
     follows: Option<MessageId>,
 }
 
+/// The id alone would also match a later message with the same idempotency key.
+fn fingerprint(envelope: &Envelope) -> String {
+    let ids = [
+        envelope.id.uuid().as_u128(),
+        envelope.conversation.uuid().as_u128(),
+        envelope.trace.trace.as_u128(),
+    ];
+    let digest = Digest::of(ids.map(u128::to_be_bytes).as_flattened());
+    hex(digest.0.get(..FINGERPRINT_BYTES).unwrap_or_default())
+}
+
+/// The name of the row for a message that a restore takes from an outbox in the backup. That outbox may still have it.
+pub(super) fn restored_row(envelope: &Envelope) -> String {
+    [RESTORED, &fingerprint(envelope)].concat()
+}
+
 impl Arrival {
-    /// The id alone would also match a later message with the same idempotency key.
     pub(super) fn of(from: &Name, envelope: &Envelope, follows: Option<MessageId>) -> Self {
-        let ids = [
-            envelope.id.uuid().as_u128(),
-            envelope.conversation.uuid().as_u128(),
-            envelope.trace.trace.as_u128(),
-        ];
-        let digest = Digest::of(ids.map(u128::to_be_bytes).as_flattened());
         Self {
             node: format!("{ARRIVED}{from}"),
-            fingerprint: hex(digest.0.get(..FINGERPRINT_BYTES).unwrap_or_default()),
+            fingerprint: fingerprint(envelope),
             follows,
         }
     }
@@ -93,13 +104,15 @@ impl Group<'_> {
         arrival: &Arrival,
     ) -> Applied<Acceptance> {
         let known = arrival.row(&arrival.fingerprint);
-        if let Some(row) = self.meta.get(&known)? {
-            let (sequence, _) = read_arrival(row.value())?;
-            if !self.is_void(new, sequence)? {
-                return Ok(Acceptance {
-                    sequence,
-                    duplicate: true,
-                });
+        for name in [&known, &[RESTORED, &arrival.fingerprint].concat()] {
+            if let Some(row) = self.meta.get(name)? {
+                let (sequence, _) = read_arrival(row.value())?;
+                if !self.is_void(new, sequence)? {
+                    return Ok(Acceptance {
+                        sequence,
+                        duplicate: true,
+                    });
+                }
             }
         }
         // The disk was full for a moment, or the entry with that message was not committed.

@@ -12,6 +12,7 @@ use caxton_capabilities::{AgentId, MessageId};
 
 use super::{
     agent_parts::AgentPart,
+    arrivals::restored_row,
     changes::Changes,
     departure::Departure,
     handle::StoredLedger,
@@ -224,8 +225,8 @@ impl StoredLedger {
         letters.flush(sink)
     }
 
-    /// Passes the messages in its outboxes to `sink`, as waiting messages of the agents that `wanted` names. Call it on a view.
-    /// Blocks.
+    /// Passes the messages in its outboxes to `sink`, as waiting messages of the agents that `wanted` names, and the rows by which
+    /// those recognize them if the outboxes still send them. Call it on a view. Blocks.
     ///
     /// # Errors
     /// The store cannot be read, or `wanted` or `sink` fails.
@@ -235,6 +236,7 @@ impl StoredLedger {
         sink: PartSink<'_, E>,
     ) -> Result<(), E> {
         let mut messages = Batches::new(AgentPart::Messages);
+        let mut arrivals = Batches::new(AgentPart::Arrivals);
         self.each_row(
             |tables| &tables.pending,
             |key, row| {
@@ -243,12 +245,14 @@ impl StoredLedger {
                 }
                 let stored = Arc::new(decode("pending", row).map_err(LedgerError::from)?);
                 let envelope = from_outbox(&stored);
-                match wanted(&envelope)? {
-                    Some(agent) => messages.add(agent, (envelope, 0), row.len(), sink),
-                    None => Ok(()),
-                }
+                let Some(agent) = wanted(&envelope)? else {
+                    return Ok(());
+                };
+                arrivals.add(agent, restored_row(&envelope), 0, sink)?;
+                messages.add(agent, (envelope, 0), row.len(), sink)
             },
         )?;
+        arrivals.flush(sink)?;
         messages.flush(sink)
     }
 
