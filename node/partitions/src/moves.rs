@@ -223,6 +223,11 @@ impl Partitions {
         let record = self.registry.get(agent).await?;
         let from = (record.partition)
             .ok_or_else(|| PartitionError::Conflict("the agent is pinned".to_owned()))?;
+        if from == to {
+            return Err(PartitionError::Conflict(
+                "the agent is in that partition".to_owned(),
+            ));
+        }
         let deposed = || PartitionError::from(RegistryError::NotLeader(from));
         let led = self.led(from).map_err(|_not_leader| deposed())?;
         let (home, _) = led.loaded.get().ok_or_else(deposed)?;
@@ -282,6 +287,16 @@ impl Partitions {
             Transfer::begin(cluster, &from.ledger, &destination, records).await?;
 
         let _staging = from.staging.lock().await;
+        // The registry withdraws an agent from any ledger of this node, and only those of `from` would be loaded again.
+        let has_left = |record: &AgentRecord| {
+            let port = self.gateway.routes().get(&record.address);
+            port.is_some_and(|port| !Arc::ptr_eq(&port.home, &from.home))
+        };
+        if records.iter().any(has_left) {
+            return Err(PartitionError::Unavailable(
+                "the agent has moved meanwhile".to_owned(),
+            ));
+        }
         let agents: Vec<_> = records.iter().map(|one| one.address.clone()).collect();
         let to = from.ledger.partition().is_none().then_some(partition);
         let _leaving = Leaving::new(self, agents.clone(), to);
