@@ -126,6 +126,10 @@ pub(crate) fn digest() -> String {
     hex(&digest).chars().take(16).collect()
 }
 
+pub(crate) fn has_reached(branch: &str) -> bool {
+    state(|events| events.reached.contains(branch))
+}
+
 pub(crate) fn reached() -> BTreeSet<String> {
     state(|events| events.reached.clone())
 }

@@ -33,6 +33,7 @@ enum Fault {
     BrokenLink,
     FlappingLink,
     BadNetwork,
+    StaleDirectory,
     FullDisk,
     FailingDisk,
     ClockStep,
@@ -61,6 +62,7 @@ impl Faults {
             FlappingLink,
             BadNetwork,
             BadNetwork,
+            StaleDirectory,
             FullDisk,
             FailingDisk,
             ClockStep,
@@ -172,6 +174,10 @@ async fn inject(fault: Fault, node: NodeId) -> Result<(), Violation> {
             network::change(|all| {
                 (all.loss_percent, all.duplicate_percent, all.delay_ms_max) = drawn
             });
+        }
+        Fault::StaleDirectory => {
+            announce(format!("{node} cannot follow the control group"));
+            network::change(|faults| faults.lagging = Some(node));
         }
         Fault::FullDisk => {
             let space = Some(pick(&[Space::Short, Space::Full]));

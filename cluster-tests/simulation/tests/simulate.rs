@@ -102,6 +102,36 @@ fn copy_whose_applied_entries_the_leader_lacks_is_replaced() {
 }
 
 #[test]
+fn restored_agent_gets_the_messages_that_outboxes_had_for_it_during_the_backup() {
+    simulate("--scenario=backup_of_outboxes");
+}
+
+#[test]
+fn node_that_has_missed_a_restore_does_not_answer_with_a_reply_from_before_it() {
+    simulate("--scenario=missed_restore --seeds=2");
+}
+
+#[test]
+fn refused_and_repeated_pages_take_effect_once_and_in_order() {
+    simulate("--scenario=crowded_channels --seeds=2");
+}
+
+#[test]
+fn outbox_that_outlives_a_restore_delivers_nothing_a_second_time() {
+    simulate("--scenario=outbox_after_restore");
+}
+
+#[test]
+fn node_that_has_missed_an_unpin_makes_no_dead_letters_of_the_messages_of_that_agent() {
+    simulate("--scenario=missed_unpin --seeds=2");
+}
+
+#[test]
+fn agent_runs_after_two_moves_that_begin_at_once() {
+    simulate("--scenario=rival_moves --seeds=2");
+}
+
+#[test]
 fn move_whose_leader_is_lost_at_its_beginning_leaves_the_agent_and_can_be_repeated() {
     simulate("--scenario=interrupted_move");
 }
@@ -120,7 +150,7 @@ fn each_planted_bug_has_its_place_in_the_sources() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
     let text = fs::read_to_string(folder.join("planted.toml")).unwrap();
     let bugs: toml_edit::DocumentMut = text.parse().unwrap();
-    assert!(bugs.len() >= 21);
+    assert!(bugs.len() >= 29);
     for (name, bug) in bugs.iter() {
         let field = |field: &str| bug[field].as_str().unwrap();
         let source = fs::read_to_string(folder.join("../..").join(field("file"))).unwrap();

@@ -1,10 +1,15 @@
 //! A store, or the replicas of partitions, on a disk that is not in the file system: that of the simulation. No thread is started.
 
-use std::{fmt, path::Path, sync::Arc};
+use std::{
+    fmt,
+    path::Path,
+    sync::{Arc, Mutex, PoisonError},
+};
 
 use caxton_actors::ports::Clock;
 use futures_util::future::BoxFuture;
 use redb::{BackendError, Builder, Database, DatabaseError, StorageBackend, StorageError};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::{
     checksums::Checksums,
@@ -25,9 +30,9 @@ pub trait Volume: Disk + StorageBackend {
     fn is_short(&self) -> bool;
 }
 
-/// The database on a volume.
+/// The database on a volume, with its lock until it is closed.
 #[derive(Debug)]
-struct Backend(Arc<dyn Volume>);
+struct Backend(Arc<dyn Volume>, Mutex<Option<OwnedSemaphorePermit>>);
 
 impl StorageBackend for Backend {
     fn len(&self) -> Result<u64, BackendError> {
@@ -49,11 +54,18 @@ impl StorageBackend for Backend {
     fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         StorageBackend::write(&*self.0, offset, data)
     }
+
+    fn close(&self) -> Result<(), BackendError> {
+        *self.1.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        Ok(())
+    }
 }
 
 /// A volume, as one process uses it. It MUST be kept while that runs: it remembers what a failed flush may have lost.
 pub struct OpenVolume {
     volume: Arc<dyn Volume>,
+    /// As the lock of a file, it lets only one database be open.
+    lock: Arc<Semaphore>,
     unflushed: Unflushed,
     checksums: Checksums,
 }
@@ -70,7 +82,7 @@ impl OpenVolume {
     /// # Errors
     /// The volume fails.
     pub fn format(volume: Arc<dyn Volume>) -> Result<(), DatabaseError> {
-        let database = Builder::new().create_with_backend(Backend(volume))?;
+        let database = Builder::new().create_with_backend(Backend(volume, Mutex::default()))?;
         Ok(file::initialize(&database)?)
     }
 
@@ -79,6 +91,7 @@ impl OpenVolume {
     pub fn new(volume: Arc<dyn Volume>) -> Self {
         Self {
             volume,
+            lock: Arc::new(Semaphore::new(1)),
             unflushed: Unflushed::default(),
             checksums: Checksums::default(),
         }
@@ -124,12 +137,14 @@ impl OpenVolume {
 
 impl Medium for OpenVolume {
     fn open(&self, verify: Verify) -> Result<Database, DatabaseError> {
+        let lock = Arc::clone(&self.lock).try_acquire_owned();
+        let lock = lock.map_err(|_held| DatabaseError::DatabaseAlreadyOpen)?;
         match verify {
             Verify::Everything => self.checksums.clear(),
             Verify::Reads => self.checksums.refuse_damaged()?,
         }
         let backend = FlushedBackend::new(
-            Backend(Arc::clone(&self.volume)),
+            Backend(Arc::clone(&self.volume), Some(lock).into()),
             self.unflushed.clone(),
             self.checksums.clone(),
             None,

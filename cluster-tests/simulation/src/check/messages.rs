@@ -50,6 +50,7 @@ pub(super) fn check(
         history.check_letter(*id, task)?;
         history.check_answers(*id, task)?;
         history.check_results(*id, task)?;
+        history.check_stream(*id, task)?;
     }
     snapshot
         .logs
@@ -75,7 +76,7 @@ impl History<'_> {
     /// Whether what happened during an attempt is still valid for the receiver of `task`.
     fn lasts(&self, task: &Task, attempt: &Attempt) -> bool {
         self.rollback_of(task).is_none_or(|back| {
-            attempt.answered_ms < back.backup_begun_ms || attempt.sent_ms > back.restored_ms
+            attempt.answered_ms < back.backup_begun_ms || attempt.sent_ms >= back.restored_ms
         })
     }
 
@@ -90,9 +91,10 @@ impl History<'_> {
             };
             let first = sender.attempts.first();
             sender.attempts.iter().any(is_before)
-                || first.is_some_and(|one| one.sent_ms > back.restored_ms)
+                || first.is_some_and(|one| one.sent_ms >= back.restored_ms)
         });
-        is_sent && lasts && self.handled.contains_key(&parent)
+        let committed = self.handled.get(&parent);
+        is_sent && lasts && committed.is_some_and(|entry| !entry.unsent.contains(&id))
     }
 
     /// What must have an effect has it.
@@ -219,6 +221,22 @@ impl History<'_> {
             }
         }
         Ok(())
+    }
+
+    fn check_stream(&self, id: TaskId, task: &Task) -> Result<(), Violation> {
+        let committed = self.handled.get(&id).map(|entry| &entry.parts);
+        let Some(stream) = &task.stream else {
+            return Ok(());
+        };
+        let text = format!("its client has {stream:?}, and the log has {committed:?}");
+        if !stream.has_ended {
+            return Err(Violation::of(Invariant::Progress, id, text).for_now());
+        }
+        // The parts of a run that has failed are those of any attempt.
+        if task.always_traps() || committed == Some(&stream.parts) {
+            return Ok(());
+        }
+        Err(Violation::of(Invariant::Stream, id, text))
     }
 
     /// When the sender has sent a task, and from when on it relies on its order. Only tasks of one sender can be compared.

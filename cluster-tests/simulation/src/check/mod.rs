@@ -27,7 +27,7 @@ pub(crate) async fn finish(rollback: Option<Rollback>) -> Result<usize, Violatio
     let have_started = || members.iter().all(|node| cluster::running(*node).is_some());
     cluster::until("all nodes start", have_started).await?;
     // A timer that was set by a clock that was ahead is due only then.
-    if events::reached().contains("fault: ClockStep") {
+    if events::has_reached("fault: ClockStep") {
         for node in &members {
             host::with(*node, |host| host.clock_step_ms = faults::CLOCK_STEP_MS_MAX);
         }

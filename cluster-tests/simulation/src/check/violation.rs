@@ -18,6 +18,7 @@ pub(crate) enum Invariant {
     Calls,
     Owner,
     Duplicate,
+    Stream,
     Progress,
     Recovery,
     Assertion,
@@ -44,6 +45,7 @@ impl Invariant {
             Self::Duplicate => {
                 "the answer `duplicate` implies that the receiver has the effect, also after a restore"
             }
+            Self::Stream => "a stream ends with exactly the parts of the committed attempt",
             Self::Progress => "when the faults end, all queues drain and all runs end",
             Self::Recovery => "a node starts from whatever a crash has left on its disk",
             Self::Assertion => "no assertion of the product fails, and nothing panics",

@@ -46,6 +46,9 @@ impl Network for Calls {
             network::send(node, request.len(), move || {
                 tokio::spawn(async move {
                     let answer = serve(node, from, call.kind(), request).await;
+                    while matches!(call.kind(), CallKind::FollowRows) && network::is_lagging(from) {
+                        sleep(Duration::from_millis(100)).await;
+                    }
                     let bytes = answer.as_ref().map_or(0, Vec::len);
                     network::send(from, bytes, move || drop(reply.send(answer)));
                 });

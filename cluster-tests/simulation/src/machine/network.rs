@@ -23,6 +23,8 @@ pub(crate) struct NetworkFaults {
     /// So many percent of the pages of durable messages arrive a second time.
     pub(crate) duplicate_percent: u64,
     pub(crate) delay_ms_max: u64,
+    /// The streams on which this node follows the rows of the control group are stuck, and all its other ones work.
+    pub(crate) lagging: Option<NodeId>,
 }
 
 struct Packet {
@@ -67,6 +69,10 @@ pub(crate) fn cut(node: NodeId, others: &[NodeId]) {
 pub(crate) fn is_open(one: NodeId, other: NodeId) -> bool {
     let is_cut = |link| state(|network| network.faults.cuts.contains(&link));
     !is_cut((one, other)) && !is_cut((other, one))
+}
+
+pub(crate) fn is_lagging(node: NodeId) -> bool {
+    state(|network| network.faults.lagging == Some(node))
 }
 
 pub(crate) fn duplicates() -> bool {

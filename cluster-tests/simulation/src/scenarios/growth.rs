@@ -14,6 +14,7 @@ use crate::{
     Settings, chance,
     check::{self, Violation},
     cluster::{self, Death},
+    faults,
     machine::{NodeId, network},
     workload::{agents::address, client, operator, task::Mix},
 };
@@ -57,6 +58,34 @@ pub(super) async fn interrupted_move(_: Settings) -> Result<usize, Violation> {
         format!("the agent is in partition {to}, not {partition}"),
     )?;
     request(HERO, leader).await?;
+    check::finish(None).await
+}
+
+/// Two moves of one agent begin at once, between partitions that one node leads.
+pub(super) async fn rival_moves(_: Settings) -> Result<usize, Violation> {
+    begin().await?;
+    let (leader, from) = home().await?;
+    for other in cluster::others(leader) {
+        faults::set_drain(other, true);
+    }
+    let leads_all = || (1..=3).all(|id| cluster::leaders(PartitionId(id)) == [leader]);
+    cluster::until("one node leads all partitions", leads_all).await?;
+    let relocate = |step| {
+        let to = PartitionId((from.0 + step) % 3 + 1);
+        operator::command(leader, async move |node| {
+            Ok(node.partitions.move_agent(address(HERO), to).await?)
+        })
+    };
+    for _ in 0..4 {
+        let later = async {
+            sleep(chance::millis(0..=60)).await;
+            relocate(1).await
+        };
+        let _one_may_fail = tokio::join!(relocate(0), later);
+        request(HERO, leader).await?;
+        let _is_there_already = relocate(2).await;
+        request(HERO, leader).await?;
+    }
     check::finish(None).await
 }
 

@@ -1,12 +1,14 @@
 //! What the director of a run does.
 //!
 //! - `random`: draws limits, workload and faults
-//! - `leaders`, `replicas`, `growth`: stories about each; `story`: what they share
+//! - `leaders`, `replicas`, `channels`, `restores`, `growth`: stories about each; `story`: what they share
 
+mod channels;
 mod growth;
 mod leaders;
 mod random;
 mod replicas;
+mod restores;
 mod story;
 
 use futures_util::future::BoxFuture;
@@ -44,6 +46,12 @@ scenarios![
     replicas::empty_disk,
     replicas::lost_majority,
     replicas::other_history,
+    channels::crowded_channels,
+    channels::missed_unpin,
+    restores::backup_of_outboxes,
+    restores::outbox_after_restore,
+    restores::missed_restore,
     growth::interrupted_move,
+    growth::rival_moves,
     growth::growth,
 ];

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use caxton_actors::ports::PartitionId;
+use caxton_capabilities::Address;
 use caxton_partitions::layout::Layout;
 
 use crate::{
@@ -10,9 +11,9 @@ use crate::{
     cluster::{self, Limits},
     machine::NodeId,
     workload::{
-        agents::{WORKERS, address},
+        agents::{PINNED, PINNED_NODE, WORKERS, address},
         client, operator,
-        task::{self, Answer, Manner, Origin},
+        task::{self, Answer, Manner, Origin, Step, TaskId},
     },
 };
 
@@ -46,6 +47,25 @@ pub(super) async fn home() -> Result<(NodeId, PartitionId), Violation> {
 /// Sends a request through a node, and expects its reply.
 pub(super) async fn request(agent: &str, node: NodeId) -> Result<(), Violation> {
     let id = task::plain(address(agent), Origin::Client(0, Manner::Request));
+    until_replied(id, node).await
+}
+
+/// Lets an agent send one message to each of the receivers, in one reaction.
+pub(super) async fn send_to_all(sender: &str, receivers: Vec<Address>) -> Result<(), Violation> {
+    let id = task::plain(address(sender), Origin::Client(0, Manner::Request));
+    let send = |receiver| Step::Send(task::plain(receiver, Origin::Step(id)));
+    let steps = receivers.into_iter().map(send).collect();
+    task::with(id, |task| task.steps = steps);
+    let node = if sender == PINNED {
+        PINNED_NODE
+    } else {
+        NodeId(1)
+    };
+    until_replied(id, node).await
+}
+
+/// Sends the task of a client through a node, and expects its reply.
+pub(super) async fn until_replied(id: TaskId, node: NodeId) -> Result<(), Violation> {
     let answer = client::send(id, node).await.answer;
     expect(
         matches!(answer, Answer::Replied(_)),

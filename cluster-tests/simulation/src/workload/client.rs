@@ -17,7 +17,8 @@ use uuid::{Builder, Uuid};
 use super::{
     agents,
     program::message,
-    task::{self, Answer, Attempt, Manner, Mix, Origin, TaskId},
+    stream,
+    task::{self, Answer, Attempt, Manner, Mix, Origin, Step, TaskId},
 };
 use crate::{
     chance, cluster,
@@ -49,6 +50,9 @@ pub(crate) async fn keep_sending(
         let is_durable = matches!(manner, Inform | Request);
         let depth = if is_durable { 2 } else { 0 };
         let id = mix.task(agents::any(), Origin::Client(client, manner), depth);
+        if task::with(id, |task| task.steps.contains(&Step::Part)) {
+            tokio::spawn(stream::follow(id));
+        }
         loop {
             let attempt = send(id, node_for(&task::receiver(id))).await;
             // A client also repeats a request whose answer it has lost.
@@ -69,6 +73,15 @@ pub(crate) fn node_for(receiver: &Address) -> NodeId {
     chance::pick(&cluster::members())
 }
 
+/// The id of a client's durable task, which its idempotency key decides.
+pub(super) fn key_of(id: TaskId) -> MessageId {
+    let key = Digest::of(id.to_string().as_bytes())
+        .0
+        .first_chunk()
+        .copied();
+    MessageId::from_uuid(Builder::from_custom_bytes(key.unwrap_or_default()).into_uuid())
+}
+
 /// Sends the task of a client once, and records the answer.
 pub(crate) async fn send(id: TaskId, node: NodeId) -> Attempt {
     let (Origin::Client(client, manner), receiver) =
@@ -82,10 +95,8 @@ pub(crate) async fn send(id: TaskId, node: NodeId) -> Attempt {
         Manner::AtMostOnce => (Performative::Request, Delivery::AtMostOnce),
         Manner::Query => (Performative::Query, Delivery::AtMostOnce),
     };
-    let key = Digest::of(&id.content()).0.first_chunk().copied();
-    let key = MessageId::from_uuid(Builder::from_custom_bytes(key.unwrap_or_default()).into_uuid());
     let message = NewMessage {
-        id: (delivery == Delivery::AtLeastOnce).then_some(key),
+        id: (delivery == Delivery::AtLeastOnce).then(|| key_of(id)),
         sender: operator(),
         conversation: Some(ConversationId::from_uuid(Uuid::from_u128(
             1 + client as u128,

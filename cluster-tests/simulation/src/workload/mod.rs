@@ -6,7 +6,7 @@
 //! - `agents`: their names
 //! - `task`: draws tasks, and keeps what is known of each
 //! - `program`: the program of all agents; `run`: its calls, through the real journal; `server`: what they go to
-//! - `client`: sends tasks, and repeats them
+//! - `client`: sends tasks, and repeats them; `stream`: follows their parts
 //! - `operator`: deploys, stops, moves and removes agents; `restore`: backs them up, and restores one
 
 pub(crate) mod agents;
@@ -16,6 +16,7 @@ mod program;
 pub(crate) mod restore;
 mod run;
 mod server;
+mod stream;
 pub(crate) mod task;
 
 pub(crate) use program::{Entry, Sandbox, read_log};

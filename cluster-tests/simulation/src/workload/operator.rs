@@ -155,7 +155,7 @@ pub(crate) async fn deploy_all() -> Result<(), Violation> {
     cluster::until_healthy().await
 }
 
-async fn set_desired(name: &'static str, desired: Desired) -> anyhow::Result<()> {
+pub(crate) async fn set_desired(name: &'static str, desired: Desired) -> anyhow::Result<()> {
     let (leader, _) = locate(address(name)).await?;
     command(leader, async move |node| {
         node.tree

@@ -41,6 +41,10 @@ pub(crate) struct Entry {
     pub(crate) conversation: ConversationId,
     /// The result of each call and request, with its step. `None` for a failure.
     pub(crate) results: Vec<(usize, Option<u64>)>,
+    /// The parts that the attempt has streamed.
+    pub(crate) parts: Vec<u8>,
+    /// The tasks that the attempt has not sent, because its node did not know the vault.
+    pub(crate) unsent: Vec<TaskId>,
 }
 
 fn decoded<T: for<'a> Deserialize<'a>>(value: &[u8]) -> T {
@@ -168,7 +172,12 @@ impl Instance for Program {
     fn deliver(self: Box<Self>, handled: Arc<Envelope>) -> BoxFuture<'static, Progress> {
         let id = TaskId::of(&handled);
         let steps = id.map_or_default(|id| task::with(id, |task| task.steps.clone()));
-        let is_call = |step: &Step| matches!(step, Step::Ask(_) | Step::Call | Step::Sleep(_));
+        let is_call = |step: &Step| {
+            matches!(
+                step,
+                Step::Ask(_) | Step::Call | Step::Sleep(_) | Step::Part
+            )
+        };
         let calls_out = steps.iter().any(is_call);
         let reacting = Box::pin(async move {
             let result = match id {
@@ -233,10 +242,13 @@ impl Program {
             format!("{own} reacts, with {length} entries"),
         );
         if handled.performative != Performative::Query {
-            let mut calls = Calls::new(self.run().cloned(), id);
+            let (mut calls, mut unsent) = (Calls::new(self.run().cloned(), id), Vec::new());
             for (number, step) in steps.iter().enumerate() {
                 calls.perform(handled, number, step).await?;
-                self.add(id, step, &mut reaction)?;
+                match step {
+                    Step::Send(next) if self.is_not_found(*next) => unsent.push(*next),
+                    _ => self.add(id, step, &mut reaction)?,
+                }
             }
             length += 1;
             let entry = Entry {
@@ -244,6 +256,8 @@ impl Program {
                 task: id,
                 conversation: handled.conversation,
                 results: calls.results,
+                parts: calls.parts,
+                unsent,
             };
             reaction.writes = [
                 (LENGTH.to_owned(), postcard::to_vec(&length).ok()),
@@ -259,6 +273,12 @@ impl Program {
             }));
         }
         Ok(reaction)
+    }
+
+    /// The host of a real program refuses a message for an unknown agent at once. Only the vault is ever removed.
+    fn is_not_found(&self, id: TaskId) -> bool {
+        let receiver = task::receiver(id);
+        agents::is_vault(&receiver) && !self.host.gateway.exists(&receiver)
     }
 
     /// Adds the effect of a step that is no call.
@@ -290,7 +310,7 @@ impl Program {
                     });
                 }
             }
-            Step::Ask(_) | Step::Call | Step::Sleep(_) => {}
+            Step::Ask(_) | Step::Call | Step::Sleep(_) | Step::Part => {}
         }
         Ok(())
     }

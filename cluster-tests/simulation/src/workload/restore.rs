@@ -31,7 +31,8 @@ pub(crate) fn control_leader() -> anyhow::Result<NodeId> {
     leader.context("no node leads the control group")
 }
 
-async fn back_up() -> anyhow::Result<(u64, Arc<Archive>)> {
+/// Returns it with the time of its beginning.
+pub(crate) async fn back_up() -> anyhow::Result<(u64, Arc<Archive>)> {
     let begun_ms = scheduler::now_ms();
     let backup = command(control_leader()?, async |node| {
         let (items, _has_ca) = node.partitions.backup(WithCa::Never).await?;
@@ -98,14 +99,24 @@ async fn restore(archive: Arc<Archive>) -> anyhow::Result<()> {
     }
 }
 
+pub(crate) async fn remove_vault() -> Result<(), Violation> {
+    persist("removes the vault", remove).await?;
+    sleep(chance::millis(0..=2_000)).await;
+    Ok(())
+}
+
+pub(crate) async fn restore_vault(archive: &Arc<Archive>) -> Result<(), Violation> {
+    persist("restores the vault", || restore(Arc::clone(archive))).await?;
+    events::reach("the vault was restored");
+    Ok(())
+}
+
 pub(crate) async fn roll_back_vault() -> Result<Rollback, Violation> {
     sleep(chance::millis(1_000..=8_000)).await;
     let (backup_begun_ms, archive) = persist("takes a backup", back_up).await?;
     sleep(chance::millis(0..=4_000)).await;
-    persist("removes the vault", remove).await?;
-    sleep(chance::millis(0..=2_000)).await;
-    persist("restores the vault", || restore(Arc::clone(&archive))).await?;
-    events::reach("the vault was restored");
+    remove_vault().await?;
+    restore_vault(&archive).await?;
     let restored_ms = scheduler::now_ms();
     for (id, task) in task::all() {
         let is_durable = matches!(

@@ -1,4 +1,4 @@
-//! The calls, requests and sleeps of a reaction. They pass through the real journal, in the order in which the host of a real program
+//! The calls, requests, sleeps and streamed parts of a reaction. They pass through the real journal, in the order in which the host of a real program
 //! uses it: the beginning is committed, the call is made, its result is committed, and only then does the program receive it.
 
 use std::{future::pending, sync::Arc, time::Duration};
@@ -16,6 +16,7 @@ use super::{
     task::{self, Step, TaskId},
 };
 use crate::{
+    chance,
     check::{Invariant, Violation},
     events::{self, Subject},
     scheduler,
@@ -33,6 +34,7 @@ pub(super) struct Calls {
     begun_ms: u64,
     /// As [`Entry::results`](super::Entry::results).
     pub(super) results: Vec<(usize, Option<u64>)>,
+    pub(super) parts: Vec<u8>,
 }
 
 impl Calls {
@@ -42,6 +44,7 @@ impl Calls {
             task,
             begun_ms: scheduler::now_ms(),
             results: Vec::new(),
+            parts: Vec::new(),
         }
     }
 
@@ -80,6 +83,12 @@ impl Calls {
                 };
                 return journaled(run(), named("sleep"), sleep).await.map(drop);
             }
+            Step::Part => {
+                let part = send_part(run()).await;
+                events::record(Subject::Task(self.task), format!("it streams {part}"));
+                self.parts.push(part);
+                return Ok(());
+            }
             Step::Send(_) | Step::Timer(..) | Step::Publish(_) | Step::Trap(_) => return Ok(()),
         };
         self.receive(number, result);
@@ -99,6 +108,18 @@ impl Calls {
             events::fail(Violation::of(Invariant::Calls, self.task, text));
         }
     }
+}
+
+/// Sends a part, which is often that of an earlier attempt, and pauses before the next one.
+async fn send_part(run: &Run) -> u8 {
+    let part = chance::pick(&[0, 0, 1, 2]);
+    let sent = run.send_part("application/octet-stream".to_owned(), vec![part]);
+    if sent.await.is_err() {
+        // Its actor ends the attempt.
+        return pending().await;
+    }
+    tokio::time::sleep(chance::millis(0..=200)).await;
+    part
 }
 
 /// The position of the task in the log of its receiver, by the reply.

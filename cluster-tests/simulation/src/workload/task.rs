@@ -1,4 +1,4 @@
-//! Tasks, and what clients, programs and the server have seen of each. A message contains only the number of its task.
+//! Tasks, and what clients, programs and the server have seen of each. A message contains only the number of its task, and padding.
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
@@ -6,10 +6,13 @@ use caxton_actors::envelope::Envelope;
 use caxton_capabilities::Address;
 use serde::{Deserialize, Serialize};
 
-use super::agents;
+use super::{agents, stream::Stream};
 use crate::{chance, cluster::ATTEMPTS_MAX};
 
 pub(super) const CONTENT_TYPE: &str = "text/x-task";
+
+/// Each fifth message has this size. A receiver with little room refuses it, and still has room for the next one.
+const LARGE_BYTES: usize = 3 << 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct TaskId(pub(super) usize);
@@ -17,11 +20,18 @@ pub(crate) struct TaskId(pub(super) usize);
 impl TaskId {
     pub(crate) fn of(envelope: &Envelope) -> Option<Self> {
         let content = (&*envelope.content_type == CONTENT_TYPE).then_some(&envelope.content)?;
-        str::from_utf8(content).ok()?.parse().ok().map(Self)
+        let number = str::from_utf8(content).ok()?.split(' ').next()?;
+        number.parse().ok().map(Self)
     }
 
     pub(super) fn content(self) -> Arc<[u8]> {
-        self.0.to_string().into_bytes().into()
+        let number = self.0.to_string().into_bytes();
+        if self.0 % 5 != 4 {
+            return number.into();
+        }
+        let mut padded = [b' '; LARGE_BYTES];
+        (padded.iter_mut().zip(number)).for_each(|(byte, digit)| *byte = digit);
+        padded.into()
     }
 }
 
@@ -43,6 +53,8 @@ pub(crate) enum Step {
     /// Calls the server outside the cluster.
     Call,
     Sleep(u64),
+    /// Streams a part to the client. Another attempt may send another one, as a model does.
+    Part,
     /// Fails so many attempts, with [`u32::MAX`] all.
     Trap(u32),
 }
@@ -53,7 +65,7 @@ impl Step {
         match self {
             Self::Send(task) | Self::Timer(_, task) => std::slice::from_ref(task),
             Self::Publish(tasks) => tasks,
-            Self::Ask(_) | Self::Call | Self::Sleep(_) | Self::Trap(_) => &[],
+            Self::Ask(_) | Self::Call | Self::Sleep(_) | Self::Part | Self::Trap(_) => &[],
         }
     }
 }
@@ -115,6 +127,8 @@ pub(crate) struct Task {
     pub(super) traps: u32,
     /// The results that a program has received, by step, each with when it first has.
     pub(crate) results: BTreeMap<usize, (Option<u64>, u64)>,
+    /// What its client has of its stream, if it follows that.
+    pub(crate) stream: Option<Stream>,
 }
 
 impl Task {
@@ -147,6 +161,7 @@ pub(crate) fn plain(receiver: Address, origin: Origin) -> TaskId {
             attempts: Vec::new(),
             traps: 0,
             results: BTreeMap::new(),
+            stream: None,
         });
         TaskId(tasks.len() - 1)
     })
@@ -166,14 +181,15 @@ enum Kind {
     Ask,
     Call,
     Sleep,
+    Stream,
     Trap,
 }
 
 impl Mix {
     pub(crate) fn draw() -> Self {
-        use Kind::{Ask, Burst, Call, Publish, Send, Sleep, Timer, Trap};
+        use Kind::{Ask, Burst, Call, Publish, Send, Sleep, Stream, Timer, Trap};
         let all = [
-            Send, Send, Burst, Timer, Publish, Ask, Ask, Call, Call, Sleep, Trap,
+            Send, Send, Burst, Timer, Publish, Ask, Ask, Call, Call, Sleep, Stream, Stream, Trap,
         ];
         let drawn = all.into_iter().filter(|_| chance::percent(75));
         Self(drawn.chain([Send]).collect())
@@ -181,6 +197,10 @@ impl Mix {
 
     pub(crate) fn only_sends() -> Self {
         Self(vec![Kind::Send])
+    }
+
+    pub(crate) fn only_bursts() -> Self {
+        Self(vec![Kind::Burst])
     }
 
     /// A task whose steps go up to `depth` agents further.
@@ -213,6 +233,10 @@ impl Mix {
             Kind::Call => Step::Call,
             // After more than a second the run leaves memory.
             Kind::Sleep => Step::Sleep(chance::pick(&[20, 1_500])),
+            Kind::Stream if matches!(with(id, |task| task.origin), Origin::Client(..)) => {
+                return vec![Step::Part; chance::count(1..=4)];
+            }
+            Kind::Stream => return Vec::new(),
             Kind::Trap => Step::Trap(chance::pick(&[1, 1, ATTEMPTS_MAX - 2, u32::MAX])),
         };
         vec![step]

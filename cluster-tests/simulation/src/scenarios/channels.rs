@@ -1,0 +1,71 @@
+//! Stories about the messages between agents.
+
+use std::{sync::Arc, time::Duration};
+
+use futures_util::future::join_all;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+
+use super::story::{begin, send_to_all};
+use crate::{
+    Settings,
+    check::{self, Violation},
+    cluster::{self, Limits},
+    faults,
+    machine::{NodeId, network},
+    node::Node,
+    workload::{
+        agents::{self, PINNED, PINNED_NODE},
+        client,
+        operator::{self, persist},
+        task::Mix,
+    },
+};
+
+/// Receivers have room for only a part of each page, remember few ids, and get every page a second time.
+pub(super) async fn crowded_channels(_: Settings) -> Result<usize, Violation> {
+    let mut limits = Limits {
+        tombstones_max: 8,
+        ..Limits::default()
+    };
+    limits.admission.tenant_bytes_max = 8 << 10;
+    cluster::found(3, limits).await?;
+    operator::deploy_all().await?;
+    network::change(|faults| faults.duplicate_percent = 100);
+    let enough = CancellationToken::new();
+    let client = |number| {
+        let sending = client::keep_sending(number, Mix::only_bursts(), 100, enough.clone());
+        tokio::spawn(sending)
+    };
+    let clients = [0, 1, 2].map(client);
+    sleep(Duration::from_secs(2)).await;
+    enough.cancel();
+    join_all(clients).await;
+    check::finish(None).await
+}
+
+/// A node has missed that an agent was unpinned, and gets its messages from another node than it expects.
+pub(super) async fn missed_unpin(_: Settings) -> Result<usize, Violation> {
+    // The fourth has no vote in the control group, so it only follows its rows.
+    let late = NodeId(4);
+    begin().await?;
+    cluster::join(1).await?;
+    let runs_one = |node: Arc<Node>| {
+        (agents::receivers().iter()).any(|one| node.tree.gateway.open_port(one).is_some())
+    };
+    let has_agents = || cluster::running(late).is_some_and(runs_one);
+    cluster::until("agents move to the new node", has_agents).await?;
+    cluster::until_healthy().await?;
+    network::change(|faults| faults.lagging = Some(late));
+    let partition = persist("unpins the agent", operator::unpin).await?;
+    faults::set_drain(PINNED_NODE, true);
+    let has_left = || {
+        cluster::leaders(partition)
+            .iter()
+            .any(|node| *node != PINNED_NODE)
+    };
+    cluster::until("another node runs it", has_left).await?;
+    send_to_all(PINNED, agents::receivers()).await?;
+    sleep(Duration::from_secs(3)).await;
+    check::finish(None).await
+}
