@@ -388,11 +388,13 @@ async fn token_that_only_the_receiver_knows_to_be_revoked_is_refused() {
         answers[0].contains("denied") && answers[0].contains("revoked"),
         "{answers:?}"
     );
-    let handled = |stage: &Stage| {
-        let port = stage.tree.gateway.routes().get(&HELPER.parse().unwrap());
-        port.unwrap().status.handled.load(Ordering::Relaxed)
-    };
     assert_eq!(handled(&two), 0);
+}
+
+/// The number of messages that the helper has handled.
+fn handled(stage: &Stage) -> u64 {
+    let port = stage.tree.gateway.routes().get(&HELPER.parse().unwrap());
+    port.unwrap().status.handled.load(Ordering::Relaxed)
 }
 
 #[tokio::test(start_paused = true)]
