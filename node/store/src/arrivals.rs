@@ -104,10 +104,13 @@ impl Group<'_> {
         arrival: &Arrival,
     ) -> Applied<Acceptance> {
         let known = arrival.row(&arrival.fingerprint);
-        for name in [&known, &[RESTORED, &arrival.fingerprint].concat()] {
+        let restored = [RESTORED, &arrival.fingerprint].concat();
+        for name in [&known, &restored] {
             if let Some(row) = self.meta.get(name)? {
-                let (sequence, _) = read_arrival(row.value())?;
-                if !self.is_void(new, sequence)? {
+                let (sequence, receiver) = read_arrival(row.value())?;
+                // A restore that did not end leaves its rows, and a new agent can have taken the name since.
+                let is_own = *name == known || receiver == Some(new.agent);
+                if is_own && !self.is_void(new, sequence)? {
                     return Ok(Acceptance {
                         sequence,
                         duplicate: true,

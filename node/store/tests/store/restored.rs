@@ -216,3 +216,30 @@ async fn erasure_of_a_tenant_deletes_only_its_requests() {
     drop(store);
     assert!(check(folder.path()).unwrap().is_sound());
 }
+
+#[tokio::test]
+async fn only_the_restored_agent_recognizes_a_message_from_an_outbox_in_the_backup() {
+    let folders = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let [sender, store] = folders.each_ref().map(|folder| open(folder.path()));
+    let outbox = OutboxId::of(&"acme/stock".parse().unwrap()).id;
+    let message = message_to(1, "acme/stock");
+    sender.accept(outbox, Arc::clone(&message)).await.unwrap();
+    let mut parts = vec![AgentPart::Begin];
+    let mut keep = |_, part| {
+        parts.push(part);
+        Ok::<_, LedgerError>(())
+    };
+    let backup = sender.view().unwrap();
+    (backup.export_outboxes(&|_| Ok(Some(agent(0))), &mut keep)).unwrap();
+    // The restore ends before the message itself, and another agent gets the name.
+    parts.retain(|part| !matches!(part, AgentPart::Messages(_)));
+    for part in parts {
+        store.import(agent(0), UNNUMBERED, part).await.unwrap();
+    }
+    store.save_agent(record(1, "acme/stock")).await.unwrap();
+    let from = "node-2".parse().unwrap();
+    for (receiver, is_known) in [(0, true), (1, false)] {
+        let arrived = store.accept_from(&from, None, agent(receiver), Arc::clone(&message));
+        assert_eq!(arrived.await.unwrap().duplicate, is_known);
+    }
+}
