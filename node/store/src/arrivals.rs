@@ -4,15 +4,22 @@
 //! have deleted its id. Only the last messages of a node can be in that state, so their fingerprints are kept in a ring, in
 //! rows of `meta` (docs/internals/formats/store.md).
 
+use std::{
+    collections::{BTreeMap, HashSet},
+    ops::Bound,
+};
+
 use caxton_actors::{
     envelope::Envelope,
-    ports::{Acceptance, LedgerError},
+    ports::{Acceptance, AgentRecord, LedgerError},
 };
-use caxton_capabilities::{Digest, MessageId, Name, hex::hex};
+use caxton_capabilities::{Address, AgentId, Digest, MessageId, Name, Principal, hex::hex};
 
 use super::{
+    handle::StoredLedger,
     tables::{
-        IdKey, MessageRow, RowError, decode, encode, is_outbox_key, message_key, pending_key,
+        IdKey, MessageRow, RowError, agent_of, decode, encode, is_outbox_key, message_key,
+        pending_key,
     },
     transaction::{Applied, Group, StoredMessage},
 };
@@ -20,7 +27,7 @@ use super::{
 /// Messages of each node, at about 200 bytes of disk each: eight times what its outboxes send at once.
 pub(super) const ARRIVALS_MAX: u64 = 1_024;
 /// The rows of arrivals start with this.
-pub(super) const ARRIVED: &str = "arrived/";
+const ARRIVED: &str = "arrived/";
 /// In place of a node, whose name a backup does not have.
 const RESTORED: &str = "arrived/_restored/";
 /// The ring of the rows that have come with agents from other ledgers, and its size: all that eight ledgers have of one node.
@@ -69,9 +76,85 @@ impl Arrival {
 }
 
 /// The sequence and the receiver in the row of a fingerprint. Caxton 0.1 has not recorded the receiver.
-pub(super) fn read_arrival(row: &[u8]) -> Result<(u64, Option<IdKey>), RowError> {
+fn read_arrival(row: &[u8]) -> Result<(u64, Option<IdKey>), RowError> {
     let with_receiver = decode("meta", row).map(|(sequence, agent)| (sequence, Some(agent)));
     with_receiver.or_else(|_| Ok((decode("meta", row)?, None)))
+}
+
+impl StoredLedger {
+    /// Passes the name of each row of a fingerprint to `take`, if it is for one of the agents and no restore has made it void.
+    pub(super) fn each_arrival<'a, E: From<LedgerError>>(
+        &self,
+        agents: impl Iterator<Item = (AgentId, &'a Address)>,
+        mut take: impl FnMut(String, AgentId) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let agents = agents.map(|(id, address)| (id, Principal::Agent(address.clone())));
+        let agents = BTreeMap::from_iter(agents);
+        let names = (
+            Bound::Included(ARRIVED.to_owned()),
+            Bound::Excluded(format!("{ARRIVED}~")),
+        );
+        self.each_row_in(
+            |tables| &tables.meta,
+            names,
+            |name, row| {
+                let parts = name
+                    .strip_prefix(ARRIVED)
+                    .and_then(|rest| rest.split_once('/'));
+                if parts.is_none_or(|(_, row)| row.starts_with('#')) {
+                    return Ok(());
+                }
+                let (sequence, receiver) = read_arrival(row).map_err(LedgerError::from)?;
+                let receiver = match receiver {
+                    Some(key) => agents.get_key_value(&agent_of(&key)),
+                    None => agents.first_key_value(),
+                };
+                match receiver {
+                    Some((id, agent))
+                        if !self.read(|reader| reader.is_void(agent, sequence))? =>
+                    {
+                        take(name, *id)
+                    }
+                    Some(_) | None => Ok(()),
+                }
+            },
+        )
+    }
+
+    /// What these agents of the ledger have received. Call it on a view. Blocks.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    pub fn received(&self, agents: &[AgentRecord]) -> Result<Received<'_>, LedgerError> {
+        let mut arrived = HashSet::new();
+        let agents = agents.iter().map(|agent| (agent.id, &agent.address));
+        self.each_arrival(agents, |name, agent| {
+            arrived.extend((name.rsplit('/').next()).map(|print| (agent, print.to_owned())));
+            Ok::<_, LedgerError>(())
+        })?;
+        Ok(Received {
+            view: self,
+            arrived,
+        })
+    }
+}
+
+/// The messages that agents have received, by their ids, and by their fingerprints when those have expired.
+#[derive(Debug)]
+pub struct Received<'a> {
+    view: &'a StoredLedger,
+    arrived: HashSet<(AgentId, String)>,
+}
+
+impl Received<'_> {
+    /// Whether `agent` has received this message from an outbox.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    pub fn has(&self, agent: AgentId, message: &Envelope) -> Result<bool, LedgerError> {
+        let has_arrived = self.arrived.contains(&(agent, fingerprint(message)));
+        Ok(has_arrived || self.view.has_received(message.id)?)
+    }
 }
 
 impl Group<'_> {
@@ -83,7 +166,9 @@ impl Group<'_> {
             self.meta_row(ring)?.unwrap_or(0_u64),
         );
         for name in names.iter().filter(|name| name.starts_with(ARRIVED)) {
+            // With its old sequence, the restore that brings it would make it void.
             if self.meta.get(name)?.is_some() {
+                self.put_meta(name, &row)?;
                 continue;
             }
             let slot = format!("{ring}/#{}", count % size);

@@ -4,7 +4,6 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     mem,
-    ops::Bound,
 };
 
 use caxton_actors::{
@@ -16,12 +15,11 @@ use uuid::Uuid;
 
 use super::{
     agent_parts::AgentPart,
-    arrivals::{ARRIVED, read_arrival},
     expiry::Tails,
     handle::StoredLedger,
     parts::{Batches, PartSink},
     request_row::{Reply, RequestRow},
-    tables::{IdKey, MessageRow, agent_of, is_outbox_key, message_key},
+    tables::{IdKey, MessageRow, is_outbox_key, message_key},
     transaction::Counters,
 };
 
@@ -202,35 +200,14 @@ impl Departure {
     }
 
     /// Passes the rows by which the next ledger recognizes the last messages that outboxes have sent to the agents.
-    fn export_arrivals<E: From<LedgerError>>(
+    pub(super) fn export_arrivals<E: From<LedgerError>>(
         &self,
         view: &StoredLedger,
         sink: PartSink<'_, E>,
     ) -> Result<(), E> {
-        let agents: BTreeSet<_> = self.agents.values().copied().collect();
+        let agents = self.agents.iter().map(|(address, id)| (*id, address));
         let mut arrivals = Batches::new(AgentPart::Arrivals);
-        let names = (
-            Bound::Included(ARRIVED.to_owned()),
-            Bound::Excluded(format!("{ARRIVED}~")),
-        );
-        view.each_row_in(
-            |tables| &tables.meta,
-            names,
-            |name, row| {
-                let parts = name
-                    .strip_prefix(ARRIVED)
-                    .and_then(|rest| rest.split_once('/'));
-                if parts.is_none_or(|(_, row)| row.starts_with('#')) {
-                    return Ok(());
-                }
-                let (_, receiver) = read_arrival(row).map_err(LedgerError::from)?;
-                let receiver = receiver.map(|key| agent_of(&key));
-                match receiver.or(agents.first().copied()) {
-                    Some(agent) if agents.contains(&agent) => arrivals.add(agent, name, 0, sink),
-                    Some(_) | None => Ok(()),
-                }
-            },
-        )?;
+        view.each_arrival(agents, |name, agent| arrivals.add(agent, name, 0, sink))?;
         arrivals.flush(sink)
     }
 }

@@ -111,6 +111,7 @@ mod faults;
 mod tests;
 
 pub use agent_parts::AgentPart;
+pub use arrivals::Received;
 pub use caxton_actors::{blocking, ports::PartitionId};
 pub use check::{Report, check};
 pub use dead_letters::{

@@ -129,7 +129,9 @@ impl StoredLedger {
             sink(agent.id, AgentPart::Begin)?;
             self.export_state(agent.id, sink)?;
         }
-        Departure::of(agents).export_all_requests(self, sink)
+        let departure = Departure::of(agents);
+        departure.export_arrivals(self, sink)?;
+        departure.export_all_requests(self, sink)
     }
 
     /// Passes the keys, the entities and the waiting messages of an agent to `sink`, and returns the ids of those.

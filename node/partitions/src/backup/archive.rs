@@ -4,6 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     io,
     os::unix::fs::FileExt as _,
+    rc::Rc,
 };
 
 use caxton_access::state::{Access, RestoreReport, Wanted};
@@ -318,6 +319,7 @@ impl Archive {
         agents: &BTreeMap<AgentId, (&AgentRecord, &ArchivedLedger)>,
         sink: &mut dyn FnMut(AgentId, AgentPart) -> Result<(), ArchiveError>,
     ) -> Result<(), ArchiveError> {
+        let mut by_address = BTreeMap::new();
         for ledger in &self.ledgers {
             let own: Vec<_> = ledger
                 .agents
@@ -326,18 +328,17 @@ impl Archive {
                 .cloned()
                 .collect();
             ledger.view.export_agents(&own, sink)?;
+            let received = Rc::new(ledger.view.received(&own)?);
+            let entry = |agent: AgentRecord| (agent.address, (agent.id, Rc::clone(&received)));
+            by_address.extend(own.into_iter().map(entry));
         }
-        let by_address: BTreeMap<_, _> = agents
-            .values()
-            .map(|(agent, ledger)| (agent.address.clone(), (agent.id, &ledger.view)))
-            .collect();
         // Behind the messages that their receivers have: an outbox sends in order.
         let unsent = |message: &caxton_actors::envelope::Envelope| match message
             .receiver
             .as_agent()
             .and_then(|agent| by_address.get(&*agent.unit()))
         {
-            Some((id, view)) => Ok((!view.has_received(message.id)?).then_some(*id)),
+            Some((id, received)) => Ok((!received.has(*id, message)?).then_some(*id)),
             None => Ok(None),
         };
         for ledger in &self.ledgers {

@@ -56,17 +56,19 @@ impl Archive {
         let shard = address.unit();
         let found = self.ledgers.iter().find_map(|ledger| {
             let record = ledger.agents.iter().find(|one| one.address == *shard)?;
-            Some((&ledger.view, record.id, address.entity.clone()?))
+            Some((&ledger.view, record, address.entity.clone()?))
         });
-        let Some((view, agent, id)) = found else {
+        let Some((view, record, id)) = found else {
             return Ok(None);
         };
+        let agent = record.id;
         let Some(mut saved) = view.saved_entity(&EntityRef { agent, id }, address)? else {
             return Ok(None);
         };
+        let received = view.received(std::slice::from_ref(record))?;
         let unsent = |message: &Envelope| {
             let is_own = message.receiver.as_agent() == Some(address);
-            Ok::<_, LedgerError>((is_own && !view.has_received(message.id)?).then_some(agent))
+            Ok::<_, LedgerError>((is_own && !received.has(agent, message)?).then_some(agent))
         };
         for ledger in &self.ledgers {
             ledger

@@ -11,7 +11,7 @@ use caxton_store::{MessageState, Options, Store};
 use futures_util::future::join_all;
 use uuid::Uuid;
 
-use crate::sample::{agent, id, message, open_with, settlement};
+use crate::sample::{agent, id, message, open_with, record, settlement};
 
 /// Accepts and settles a message. Returns whether it was a duplicate.
 async fn arrive(store: &Store, from: &str, envelope: Arc<Envelope>) -> bool {
@@ -42,6 +42,12 @@ async fn last_messages_of_a_node_are_duplicates_after_their_ids_were_deleted() {
 
     let store = open_with(folder.path(), options);
     assert_eq!(store.message_state(id(1)).unwrap(), MessageState::Unknown);
+    let backup = store.view().unwrap();
+    let received = backup
+        .received(&[record(0, "acme/one"), record(1, "acme/two")])
+        .unwrap();
+    let has = |to, number| received.has(agent(to), &message(number)).unwrap();
+    assert_eq!([has(0, 1), has(1, 1), has(0, 2)], [true, false, false]);
     assert!(arrive(&store, "node-1", message(1)).await);
     assert!(arrive(&store, "node-2", message(176)).await);
     assert!(

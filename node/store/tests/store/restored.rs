@@ -243,3 +243,32 @@ async fn only_the_restored_agent_recognizes_a_message_from_an_outbox_in_the_back
         assert_eq!(arrived.await.unwrap().duplicate, is_known);
     }
 }
+
+#[tokio::test]
+async fn message_that_arrived_before_the_backup_is_a_duplicate_after_a_restore_into_the_same_ledger()
+ {
+    let folder = tempfile::tempdir().unwrap();
+    let store = open(folder.path());
+    store.save_agent(record(0, "acme/stock")).await.unwrap();
+    let (from, message) = ("node-2".parse().unwrap(), message_to(1, "acme/stock"));
+    let arrive = || store.accept_from(&from, None, agent(0), Arc::clone(&message));
+    assert!(!arrive().await.unwrap().duplicate);
+    (store.settle(settlement(0, Mark::Done(message.id))).await).unwrap();
+    restore(&store, &store.view().unwrap(), 0, "acme/stock").await;
+    assert!(arrive().await.unwrap().duplicate);
+}
+
+#[tokio::test]
+async fn arrival_that_a_restore_has_made_void_stays_void_after_the_next_one() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = open(folder.path());
+    store.save_agent(record(0, "acme/stock")).await.unwrap();
+    let earlier = store.view().unwrap();
+    let (from, message) = ("node-2".parse().unwrap(), message_to(1, "acme/stock"));
+    let arrive = || store.accept_from(&from, None, agent(0), Arc::clone(&message));
+    assert!(!arrive().await.unwrap().duplicate);
+    (store.settle(settlement(0, Mark::Done(message.id))).await).unwrap();
+    restore(&store, &earlier, 0, "acme/stock").await;
+    restore(&store, &store.view().unwrap(), 0, "acme/stock").await;
+    assert!(!arrive().await.unwrap().duplicate);
+}
