@@ -433,6 +433,7 @@ async fn node_cannot_send_as_an_agent_of_another_node() {
 async fn durable_message_of_an_agent_whose_name_another_node_has_entered_is_given_up() {
     let (wire, one, two) = cluster().await;
     let _received = asker(&one).await;
+    let _outboxes = run_outboxes(&[&one, &two]);
     let entry = (ASKER.parse().unwrap(), name("node-3"));
     wire.agents.lock().unwrap().extend([entry]);
     let order = one.order(ASKER, "hello", Delivery::AtLeastOnce);
