@@ -278,8 +278,10 @@ fn member_with_other_settings_or_another_clock_is_reported() -> Result<()> {
     until_finding(&plain, "clock", "warn", "contradict")?;
     // Only a node that gets its policies from another can have an old copy.
     first.kill()?;
-    shift("+30d")?;
     let doctor = "caxton --local .local/share/caxton/dev/node-2 doctor";
+    // Until it notices the loss, it would note a contact at the later time.
+    until_in(&home, doctor, "members", "warn", "no connection to any")?;
+    shift("+30d")?;
     until_in(&home, doctor, "contact", "fail", "expired")?;
     until_in(&home, doctor, "policies", "fail", "expired")
 }
