@@ -144,6 +144,8 @@ pub(super) struct Core {
     unstored: Vec<Entry>,
     /// Whether a repetition could differ without one of those entries.
     needs_commit: bool,
+    /// Whether there is a new reading since the last call. It counts only once a later input is stored too.
+    has_open_reading: bool,
     bytes: usize,
     bytes_max: usize,
 }
@@ -302,6 +304,7 @@ impl Core {
         }
         let value = take_reading(&mut self.rewound, source).unwrap_or(current);
         self.append(Entry::Input(Input::Reading(source, value.clone())), true)?;
+        self.has_open_reading = true;
         Ok(value)
     }
 
@@ -381,7 +384,9 @@ impl Core {
                     .find(|(_, digest)| *digest == request.digest);
                 let call = earlier.map_or(self.next_call, |(call, _)| *call);
                 self.note_begun(call);
-                self.append(Entry::Input(Input::Begun(call, request)), false)?;
+                // The commit of another task may have taken the reading without this call.
+                let needs_commit = std::mem::take(&mut self.has_open_reading);
+                self.append(Entry::Input(Input::Begun(call, request)), needs_commit)?;
                 call
             }
         };

@@ -97,6 +97,17 @@ fn repetition_gets_the_same_readings_and_results_and_repeats_only_the_open_call(
 }
 
 #[test]
+fn reading_lasts_if_another_task_commits_between_it_and_its_call() {
+    let mut run = Attempts::new();
+    for now in [1, 5] {
+        assert_eq!(run.clock(now), 1);
+        run.commit();
+        run.start("sleep", "");
+        run.crash();
+    }
+}
+
+#[test]
 fn races_and_timeouts_end_as_in_the_first_attempt() {
     let mut run = Attempts::new();
     for (first, second) in [(Some(1), None), (Some(0), Some(0))] {
