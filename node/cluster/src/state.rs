@@ -15,6 +15,7 @@ use caxton_pki::{
     fingerprint, issued_by, statement_issuer,
 };
 use serde::{Deserialize, Serialize};
+use serde_with::{As, Bytes};
 
 mod lists;
 
@@ -69,7 +70,9 @@ pub(crate) const fn is_provisional(version: u64) -> bool {
 /// The encoding on disk and between nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Signed {
+    #[serde(with = "As::<Bytes>")]
     state: Vec<u8>,
+    #[serde(with = "As::<Bytes>")]
     signature: Vec<u8>,
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use serde_with::{As, Bytes, Same};
 
 use crate::codec::{DecodeError, EncodeError, decode_exact};
 
@@ -26,6 +27,7 @@ pub struct Change {
     /// Rows that must not have changed since this revision; 0: must not exist.
     pub conditions: Vec<(String, u64)>,
     /// Rows to write (`Some`) and to delete (`None`).
+    #[serde(with = "As::<Vec<(Same, Option<Bytes>)>>")]
     pub writes: Vec<(String, Option<Vec<u8>>)>,
 }
 
@@ -105,6 +107,7 @@ pub(super) enum Entry {
     /// The first rows of a new group with this random id. Later ones change nothing.
     Found {
         group: GroupKey,
+        #[serde(with = "As::<Vec<(Same, Bytes)>>")]
         rows: Vec<(String, Vec<u8>)>,
     },
     /// A transaction.
@@ -115,6 +118,7 @@ pub(super) enum Entry {
         transaction: u64,
         is_first: bool,
         is_last: bool,
+        #[serde(with = "As::<Bytes>")]
         bytes: Vec<u8>,
     },
     /// Begins another history of the group, so that followers copy all rows again.

@@ -5,8 +5,10 @@ use std::sync::Arc;
 use caxton_consensus::VoterId;
 use caxton_mesh::call::{Call, CallKind, Raw};
 use serde::{Deserialize, Serialize};
+use serde_with::{As, Bytes, Same};
 
 use super::change::{Change, CommitError, GroupKey};
+use crate::codec::SharedBytes;
 
 /// Answered by the engine.
 pub(super) const ENGINE: Call<EngineRequest, Raw> = Call::new(CallKind::Engine);
@@ -27,6 +29,7 @@ pub(super) const FOLLOW_ROWS: Call<FollowRequest, News> = Call::new(CallKind::Fo
 pub(super) struct EngineRequest {
     pub(super) from: VoterId,
     pub(super) to: VoterId,
+    #[serde(with = "As::<Bytes>")]
     pub(super) request: Vec<u8>,
 }
 
@@ -153,6 +156,7 @@ pub(super) struct News {
     /// With these rows the follower's copy is that of this revision. `None`: there are more.
     pub(super) complete: Option<u64>,
     /// Names, revisions and contents, in the order of the changes. A deleted row has no content.
+    #[serde(with = "As::<Vec<(Same, Same, Option<SharedBytes>)>>")]
     pub(super) rows: Vec<SentRow>,
     /// The node that leads, as far as the sender knows.
     pub(super) leader: Option<String>,

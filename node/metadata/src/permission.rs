@@ -17,7 +17,6 @@ use super::{
     change::Change,
     rows::Rows,
 };
-use crate::codec::decode_exact;
 
 /// The signing keys of nodes.
 pub const ISSUERS: &str = "issuers/";
@@ -141,8 +140,8 @@ fn runs(rows: &Rows, node: &str, agent: &AgentRow) -> bool {
 pub(super) fn members(rows: &Rows) -> Option<(Vec<String>, u64)> {
     let row = rows.get(STATE)?;
     // The leader verified the signature before it wrote the row.
-    let (state, _signature): (Vec<u8>, Vec<u8>) = decode_exact(&row.bytes).ok()?;
-    let state = State::decode(&state).ok()?;
+    let (state, _signature): (&[u8], &[u8]) = postcard::from_bytes_exact(&row.bytes).ok()?;
+    let state = State::decode(state).ok()?;
     Some((state.members, row.revision))
 }
 

@@ -11,12 +11,13 @@ use std::{
 };
 
 use serde::{Deserialize, Serialize};
+use serde_with::{As, Bytes, Same};
 
 use super::{
     change::{Applied, CHANGE_BYTES_MAX, Change, Entry, GroupKey, Row, with_history},
     permission::ACCESS,
 };
-use crate::codec::decode_exact;
+use crate::codec::{SharedBytes, decode_exact};
 
 /// Bytes of all rows and their names: the limit of a snapshot. The state is in the memory of every node.
 pub(super) const STATE_BYTES_MAX: usize = 256 << 20;
@@ -63,7 +64,9 @@ pub(super) struct Rows {
 struct Encoded {
     group: GroupKey,
     revision: u64,
+    #[serde(with = "As::<Option<(Same, Bytes)>>")]
     parts: Option<(u64, Vec<u8>)>,
+    #[serde(with = "As::<Vec<(Same, Same, SharedBytes)>>")]
     rows: Vec<(Arc<str>, u64, Arc<[u8]>)>,
 }
 

@@ -1,6 +1,7 @@
 //! The content of the row `state`, which the CA signs.
 
 use serde::{Deserialize, Serialize};
+use serde_with::{As, Bytes};
 
 use crate::codec::decode_exact;
 
@@ -14,12 +15,14 @@ pub struct State {
     pub version: u64,
     pub cluster: String,
     /// The canonical encoding of the trust bundle.
+    #[serde(with = "As::<Bytes>")]
     pub bundle: Vec<u8>,
     /// The names of all members, including those that are down.
     pub members: Vec<String>,
     /// Names of removed nodes.
     pub removed: Vec<String>,
     /// Empty, unless Caxton 0.1 has signed the state.
+    #[serde(with = "As::<Bytes>")]
     pub former_access: Vec<u8>,
     /// The members from which a node without rows may take them. The first format lacks this field.
     pub control: Vec<String>,
