@@ -99,7 +99,8 @@ pub fn load(source: &Source<'_>) -> Result<Engine, Problems> {
     Problems::check(problems)?;
     let schema = schema(&zones)?;
     let mut problems = Vec::new();
-    for one in &read {
+    // A test validates the built-in set, which would take longer than the rest of a usual load.
+    for one in (read.iter()).filter(|one| one.document.name.as_str() != BUILTIN) {
         check(one, &schema, &mut problems);
     }
     Problems::check(problems)?;

@@ -3,7 +3,7 @@
 use caxton_capabilities::{Policies as _, PolicyAction, ResourceId};
 
 use super::{document, request, try_load};
-use crate::Position;
+use crate::{Position, load};
 
 #[track_caller]
 fn refused(text: &str, place: Option<(usize, usize)>, says: &str) {
@@ -161,4 +161,16 @@ fn most_deeply_nested_texts_are_evaluated_or_refused() {
         assert!(evaluated >= 5, "only {evaluated} were short enough");
     });
     run.unwrap().join().unwrap();
+}
+
+#[test]
+fn built_in_policies_are_valid_with_and_without_an_owner() {
+    let schema = load::schema(&crate::clock::Zones::default()).unwrap();
+    for owner in [None, Some("admin".parse().unwrap())] {
+        let mut problems = Vec::new();
+        let read = load::read(&load::builtin(owner.as_ref()), &mut problems);
+        load::check(&read, &schema, &mut problems);
+        assert!(read.rules.len() > 20, "{}", read.rules.len());
+        assert_eq!(problems, []);
+    }
 }
