@@ -83,12 +83,12 @@ pub fn main() -> ExitCode {
 /// Runs one command line.
 pub fn run(args: &[OsString], environment: Environment) -> Exit {
     let args = &args::folder_for_output(args);
-    let cli = match args::parse(args) {
+    let (parsed, invocation) = args::read(args);
+    let cli = match parsed {
         Ok(cli) => cli,
-        Err(error) => return usage(args, &error, &environment),
+        Err(error) => return usage(args, &error, &invocation, &environment),
     };
     let global = cli.global;
-    let invocation = args::invocation(args);
     let mut terminal = Terminal::new(global.output, global.color, global.no_input, global.quiet);
     // Errors are documents only if `-o` asks for them, not with `--jq` alone.
     let for_errors = terminal.clone();
@@ -192,7 +192,12 @@ fn show(terminal: &Terminal, error: &CliError, invocation: &Invocation) {
 }
 
 /// Reports an error of clap; help and version are not errors.
-fn usage(args: &[OsString], error: &clap::Error, environment: &Environment) -> Exit {
+fn usage(
+    args: &[OsString],
+    error: &clap::Error,
+    invocation: &Invocation,
+    environment: &Environment,
+) -> Exit {
     let has = |flag: &str| args.iter().any(|word| word == flag);
     match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => {
@@ -216,7 +221,6 @@ fn usage(args: &[OsString], error: &clap::Error, environment: &Environment) -> E
     let what = lines.next().unwrap_or("the command does not parse");
     let mut shown = CliError::new(&explain::USAGE, Exit::Usage, what);
     shown.fix.clear();
-    let invocation = args::invocation(args);
     let correction = correction(error, &invocation.path);
     let is_tip = |line: &&str| line.contains("tip:") && line.contains("similar");
     shown.why = lines
@@ -234,7 +238,7 @@ fn usage(args: &[OsString], error: &clap::Error, environment: &Environment) -> E
     show(
         &Terminal::new(format, Color::Auto, true, false),
         &shown,
-        &invocation,
+        invocation,
     );
     Exit::Usage
 }

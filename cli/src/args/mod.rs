@@ -86,6 +86,7 @@ pub use security::{
 };
 pub use token::{Attenuate, CreateToken, KeyFor, TokenCommand, TokenTerms};
 pub use tools::{Bundle, DebugCommand, McpCommand, ServeMcp, SortBy, Top};
+pub(crate) use tree::read;
 pub use tree::{common_options, invocation, parse, tree};
 
 /// Secure messaging for agents on machines you own.

@@ -1,6 +1,6 @@
 //! What all commands have in common: the layout of their help, the other words for their verbs, and `--dry-run`.
 
-use std::{ffi::OsString, io::IsTerminal as _};
+use std::{collections::BTreeMap, ffi::OsString, io::IsTerminal as _};
 
 use clap::{
     Arg, ArgAction, ArgMatches, Args as _, Command, CommandFactory as _, FromArgMatches as _,
@@ -9,7 +9,7 @@ use clap::{
 
 use super::{
     Cli, Global,
-    examples::{Example, examples},
+    examples::examples,
     plain::{self, Plain},
     scope,
 };
@@ -112,17 +112,23 @@ const TOPICS: &str = "More topics: caxton help production · environment · exit
 const TEMPLATE: &str =
     "{about-with-newline}\n{before-help}{usage-heading} {usage}\n\n{all-args}{after-help}";
 
+/// The texts of the examples, by the names of their command.
+type Examples = BTreeMap<&'static str, Vec<&'static str>>;
+
 /// The commands with their flags and help.
 #[must_use]
 pub fn tree() -> Command {
-    let examples: Vec<Example> = examples().collect();
+    let mut by_command = Examples::new();
+    for example in examples() {
+        (by_command.entry(example.command).or_default()).push(example.text);
+    }
     let common = |argument: Arg| {
         let is_global = argument.is_global_set();
         argument
             .hide_short_help(is_global)
             .hide_long_help(is_global)
     };
-    complete(plain::add(Cli::command().mut_args(common)), "", &examples)
+    complete(plain::add(Cli::command().mut_args(common)), "", &by_command)
 }
 
 /// The help of the options that all commands have.
@@ -134,7 +140,7 @@ pub fn common_options() -> Command {
         .help_template("Options of all commands.\n\n{all-args}")
 }
 
-fn complete(mut command: Command, path: &str, examples: &[Example]) -> Command {
+fn complete(mut command: Command, path: &str, examples: &Examples) -> Command {
     if CHANGING.contains(&path) || plain::is_changing(path) {
         let flag = Arg::new(DRY_RUN).long("dry-run").action(ArgAction::SetTrue);
         command = command.arg(flag.help("Show what the command would do, and change nothing"));
@@ -165,26 +171,16 @@ fn complete(mut command: Command, path: &str, examples: &[Example]) -> Command {
 }
 
 /// The examples of a command; for a group, the first one of its first commands.
-fn shown_examples(command: &Command, path: &str, examples: &[Example]) -> Vec<&'static str> {
-    let of = |path: String| {
-        examples
-            .iter()
-            .filter(move |example| example.command == path)
-    };
-    let own: Vec<&str> = of(path.to_owned()).map(|example| example.text).collect();
-    if !own.is_empty() {
-        return own;
+fn shown_examples(command: &Command, path: &str, examples: &Examples) -> Vec<&'static str> {
+    if let Some(own) = examples.get(path) {
+        return own.clone();
     }
     let inner = command.get_subcommands();
-    let first = inner.filter_map(|inner| of(format!("{path} {}", inner.get_name())).next());
-    let bare = |example: &Example| {
-        example
-            .text
-            .split("  #")
-            .next()
-            .unwrap_or_default()
-            .trim_end()
-    };
+    let first = inner.filter_map(|inner| {
+        let path = format!("{path} {}", inner.get_name());
+        examples.get(path.as_str())?.first()
+    });
+    let bare = |text: &&'static str| text.split("  #").next().unwrap_or_default().trim_end();
     first.take(GROUP_EXAMPLES).map(bare).collect()
 }
 
@@ -193,7 +189,18 @@ fn shown_examples(command: &Command, path: &str, examples: &[Example]) -> Vec<&'
 /// # Errors
 /// It is not valid, or it asks for help or the version.
 pub fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
-    let matches = tree().try_get_matches_from(args)?;
+    parse_by(tree(), args)
+}
+
+/// [`parse`] and [`invocation`] with one tree, which takes longer to build than many commands to run.
+pub(crate) fn read(args: &[OsString]) -> (Result<Cli, clap::Error>, Invocation) {
+    let tree = tree();
+    let invocation = invocation_by(&tree, args);
+    (parse_by(tree, args), invocation)
+}
+
+fn parse_by(tree: Command, args: &[OsString]) -> Result<Cli, clap::Error> {
+    let matches = tree.try_get_matches_from(args)?;
     let mut cli = match Plain::parse(&matches)? {
         Some(plain) => Cli {
             global: Global::from_arg_matches(&matches)?,
@@ -222,11 +229,15 @@ pub fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
 /// A command line as errors refer to it, whether it is valid or not.
 #[must_use]
 pub fn invocation(args: &[OsString]) -> Invocation {
+    invocation_by(&tree(), args)
+}
+
+fn invocation_by(tree: &Command, args: &[OsString]) -> Invocation {
     let words = args
         .iter()
         .skip(1)
-        .map(|word| word.to_string_lossy().into_owned());
-    let (words, tree) = (words.collect::<Vec<String>>(), tree());
+        .map(|word| word.to_string_lossy().into_owned())
+        .collect::<Vec<String>>();
     let has_value = |word: &str| {
         let mut flags = tree
             .get_arguments()
@@ -237,7 +248,7 @@ pub fn invocation(args: &[OsString]) -> Invocation {
                     .is_some_and(|long| word.strip_prefix("--") == Some(long))
             })
     };
-    let (mut command, mut path, mut rest) = (&tree, Vec::new(), words.iter());
+    let (mut command, mut path, mut rest) = (tree, Vec::new(), words.iter());
     while let Some(word) = rest.next() {
         if has_value(word) {
             rest.next();

@@ -1,6 +1,7 @@
 //! Rules that hold for every command: examples, verbs, dry runs and `--watch`.
 
 use super::*;
+use crate::args::examples::Example;
 
 /// Every command that help shows, with its path.
 fn commands() -> Vec<(String, Command)> {
