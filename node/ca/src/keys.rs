@@ -1,10 +1,6 @@
 //! The private keys of an authority, in files or in a provider: creates them, and opens each as a signer.
 
-use std::{
-    collections::HashMap,
-    path::Path,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::path::Path;
 
 use caxton_files::{
     durable::{self, at},
@@ -12,8 +8,8 @@ use caxton_files::{
 };
 use caxton_keys::{KeyProvider, LastFailure, Providers, StoredKey};
 use caxton_pki::{
-    ClusterAuthority, ExportableKey, KeyAlgorithm, KeyError, ListTerms, MlDsa87Key, OpenKeyError,
-    P384Key, PublicKey, SealCost, SharedSigner, Signer, TrustBundle, open_key, pem, seal_key,
+    ClusterAuthority, ExportableKey, KeyAlgorithm, KeyError, ListTerms, MlDsa87Key, P384Key,
+    PublicKey, SealCost, Signer, TrustBundle, pem,
 };
 use zeroize::Zeroizing;
 
@@ -29,42 +25,6 @@ pub(super) const KEY_BYTES_MAX: usize = 16 * 1024;
 
 /// A key in any place: a plain or encrypted file, or a provider.
 pub(super) type Key = Box<dyn Signer + Send + Sync>;
-
-/// Decrypted keys by their encrypted text: decrypting one again would take a second of processor time.
-#[derive(Clone, Default)]
-pub(super) struct OpenedKeys(Arc<Mutex<HashMap<String, SharedSigner>>>);
-
-/// An authority has a few keys, and replaces one a year.
-const OPENED_MAX: usize = 64;
-
-impl OpenedKeys {
-    /// The key in an encrypted text, which is decrypted only the first time.
-    fn open<K>(&self, sealed: &str, phrase: &[u8]) -> Result<SharedSigner, OpenKeyError>
-    where
-        K: ExportableKey + Send + Sync + 'static,
-    {
-        if let Some(key) = self.lock().get(sealed) {
-            return Ok(key.clone());
-        }
-        let key = SharedSigner::new(open_key::<K>(sealed, phrase)?);
-        let mut opened = self.lock();
-        if opened.len() >= OPENED_MAX {
-            opened.clear();
-        }
-        opened.insert(sealed.to_owned(), key.clone());
-        Ok(key)
-    }
-
-    /// The number of keys that were decrypted.
-    #[cfg(test)]
-    pub(super) fn count(&self) -> usize {
-        self.lock().len()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<String, SharedSigner>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
 
 /// How the keys of a new authority are stored.
 #[derive(Debug)]
@@ -237,7 +197,7 @@ impl KeyStore {
         let path = path.to_owned();
         Ok(match self.passphrase()? {
             Some(phrase) => {
-                let key = phrase.opened().open::<K>(text, phrase.expose());
+                let key = phrase.derivations().open_key::<K>(text, phrase.expose());
                 Box::new(key.map_err(|source| CaError::OpenKey { path, source })?)
             }
             None => {
@@ -255,7 +215,9 @@ impl KeyStore {
         let key = key.map_err(CaError::MakeKey)?;
         let text = match self.passphrase()? {
             Some(phrase) => Zeroizing::new(
-                seal_key(&key, phrase.expose(), self.cost).map_err(CaError::SealKey)?,
+                (phrase.derivations())
+                    .seal_key(&key, phrase.expose(), self.cost)
+                    .map_err(CaError::SealKey)?,
             ),
             None => pem::encode_key(&key).map_err(CaError::MakeKey)?,
         };

@@ -3,7 +3,7 @@
 //!
 //! A passphrase is text, read like any other ([`caxton_files::text`]), without the end of its last line. Some
 //! authorities have keys that were encrypted with the exact bytes of such a file, with a byte-order mark and in any
-//! encoding. They can still be opened: if the text does not fit, other readings of the same bytes are tried.
+//! encoding. They can still be derivations: if the text does not fit, other readings of the same bytes are tried.
 
 use std::{
     fmt, fs,
@@ -16,10 +16,8 @@ use caxton_files::{
     secret_file::{self, ExposedError},
     text::{self, TextError},
 };
-use caxton_pki::{PASSPHRASE_BYTES_MAX, PASSPHRASE_BYTES_MIN};
+use caxton_pki::{Derivations, PASSPHRASE_BYTES_MAX, PASSPHRASE_BYTES_MIN};
 use zeroize::Zeroizing;
-
-use super::keys::OpenedKeys;
 
 const UTF8_MARK: &[u8] = "\u{feff}".as_bytes();
 /// Text of the longest passphrase in UTF-16, with a byte-order mark and a line end.
@@ -32,8 +30,7 @@ pub struct Passphrase {
     older: Vec<Zeroizing<Vec<u8>>>,
     /// Why no new keys are encrypted with it.
     unclear: Option<UnclearPassphrase>,
-    /// The keys that were decrypted with it.
-    opened: OpenedKeys,
+    derivations: Derivations,
 }
 
 /// The passphrase decrypts existing keys, but encrypts no new ones: another program could read its source differently.
@@ -133,7 +130,7 @@ impl Passphrase {
                     bytes: owned(verbatim),
                     older: Vec::new(),
                     unclear: Some(UnclearPassphrase::Short),
-                    opened: OpenedKeys::default(),
+                    derivations: Derivations::default(),
                 })
             } else {
                 Err(PassphraseError::Length)
@@ -149,7 +146,7 @@ impl Passphrase {
             bytes,
             older,
             unclear,
-            opened: OpenedKeys::default(),
+            derivations: Derivations::default(),
         })
     }
 
@@ -159,19 +156,19 @@ impl Passphrase {
         self.bytes == other.bytes
     }
 
-    /// The same passphrase. Both share the keys that either has decrypted, so that opening an authority again takes no
+    /// The same passphrase. Both share what either has derived from it, so that opening an authority again takes no
     /// time.
     pub fn share(&self) -> Self {
         Self {
             bytes: self.bytes.clone(),
             older: self.older.clone(),
             unclear: self.unclear,
-            opened: self.opened.clone(),
+            derivations: self.derivations.clone(),
         }
     }
 
-    pub(super) const fn opened(&self) -> &OpenedKeys {
-        &self.opened
+    pub(super) const fn derivations(&self) -> &Derivations {
+        &self.derivations
     }
 
     /// Its bytes, to derive a key.

@@ -83,8 +83,9 @@ pub use revocation::{
     RevocationListError, RevocationReason, RevocationStatus, Revocations, Serial,
 };
 pub use sealed::{
-    OpenKeyError, OpenStreamError, OpenedKey, PASSPHRASE_BYTES_MAX, PASSPHRASE_BYTES_MIN, SealCost,
-    SealCostError, SealKeyError, SealedReader, SealedWriter, open_key, seal_key,
+    Derivations, OpenKeyError, OpenStreamError, OpenedKey, PASSPHRASE_BYTES_MAX,
+    PASSPHRASE_BYTES_MIN, SealCost, SealCostError, SealKeyError, SealedReader, SealedWriter,
+    open_key, seal_key,
 };
 pub use spiffe::{ParseSpiffeIdError, Role, SpiffeId, TrustDomain};
 pub use statement::{sign_statement, statement_issuer};

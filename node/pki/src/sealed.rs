@@ -29,8 +29,10 @@ use crate::{
     pem::{PemError, decode_section, encode_section},
 };
 
+mod derivations;
 mod stream;
 
+pub use derivations::Derivations;
 pub use stream::{OpenStreamError, SealedReader, SealedWriter};
 
 const LABEL: &str = "CAXTON SEALED KEY";
@@ -51,6 +53,9 @@ const MEMORY_KIB_MAX: u32 = 256 * 1024;
 /// With the most memory some five seconds.
 const PASSES_MAX: u32 = 16;
 const LANES_MAX: u32 = 4;
+
+/// On the heap, so that moving it leaves no copy behind.
+type AesKey = Box<Zeroizing<[u8; 32]>>;
 
 /// The cost of trying one passphrase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -98,13 +103,13 @@ impl SealCost {
     }
 
     /// The key derived from a passphrase. `None` when there is not enough memory.
-    fn derive(self, passphrase: &[u8], salt: &[u8]) -> Option<Zeroizing<[u8; 32]>> {
+    fn derive(self, passphrase: &[u8], salt: &[u8]) -> Option<AesKey> {
         let params = Params::new(self.memory_kib, self.passes, self.lanes, Some(32)).ok()?;
         // Allocated here, so that a lack of memory is an error, and overwritten afterwards.
         let mut blocks = Vec::new();
         blocks.try_reserve_exact(params.block_count()).ok()?;
         blocks.resize(params.block_count(), Block::default());
-        let mut key = Zeroizing::new([0; 32]);
+        let mut key = AesKey::default();
         let derived = Argon2::new(Algorithm::Argon2id, Version::V0x13, params)
             .hash_password_into_with_memory(passphrase, salt, key.as_mut_slice(), &mut blocks);
         blocks.iter_mut().for_each(Zeroize::zeroize);
@@ -164,27 +169,7 @@ pub fn seal_key(
     passphrase: &[u8],
     cost: SealCost,
 ) -> Result<String, SealKeyError> {
-    if !(PASSPHRASE_BYTES_MIN..=PASSPHRASE_BYTES_MAX).contains(&passphrase.len()) {
-        return Err(SealKeyError::Passphrase);
-    }
-    let mut salt = [0; SALT_BYTES];
-    let mut nonce = [0; NONCE_BYTES];
-    for random in [salt.as_mut_slice(), nonce.as_mut_slice()] {
-        aws_lc_rs::rand::fill(random).map_err(|_unspecified| SealKeyError::System)?;
-    }
-    let header = Header { cost, salt, nonce };
-    let encoded = key.to_pkcs8().map_err(SealKeyError::Key)?;
-    let cipher = header.cipher(passphrase).ok_or(SealKeyError::System)?;
-    // Reserved at once: a buffer that grew would leave a copy of the key behind.
-    let mut sealed = Zeroizing::new(Vec::with_capacity(encoded.len() + AES_256_GCM.tag_len()));
-    sealed.extend_from_slice(&encoded);
-    cipher
-        .seal_in_place_append_tag(header.nonce(), Aad::from(header.encode()), &mut *sealed)
-        .map_err(|_unspecified| SealKeyError::System)?;
-    Ok(encode_section(
-        LABEL,
-        &[header.encode().as_slice(), &sealed].concat(),
-    ))
+    Derivations::default().seal_key(key, passphrase, cost)
 }
 
 /// Opens a sealed key with its passphrase.
@@ -196,18 +181,76 @@ pub fn open_key<K: ExportableKey>(
     pem: &str,
     passphrase: &[u8],
 ) -> Result<OpenedKey<K>, OpenKeyError> {
-    let bytes = decode_section(pem, LABEL).map_err(OpenKeyError::Pem)?;
-    let (header, sealed) = Header::read(&bytes)?;
-    if passphrase.len() > PASSPHRASE_BYTES_MAX {
-        return Err(OpenKeyError::Refused);
+    Derivations::default().open_key(pem, passphrase)
+}
+
+impl Derivations {
+    /// As [`seal_key`], with a remembered derivation if there is one.
+    ///
+    /// # Errors
+    /// As [`seal_key`].
+    pub fn seal_key(
+        &self,
+        key: &impl ExportableKey,
+        passphrase: &[u8],
+        cost: SealCost,
+    ) -> Result<String, SealKeyError> {
+        if !(PASSPHRASE_BYTES_MIN..=PASSPHRASE_BYTES_MAX).contains(&passphrase.len()) {
+            return Err(SealKeyError::Passphrase);
+        }
+        let mut salt = [0; SALT_BYTES];
+        let mut nonce = [0; NONCE_BYTES];
+        for random in [salt.as_mut_slice(), nonce.as_mut_slice()] {
+            aws_lc_rs::rand::fill(random).map_err(|_unspecified| SealKeyError::System)?;
+        }
+        let encoded = key.to_pkcs8().map_err(SealKeyError::Key)?;
+        let (salt, derived) = (self.find(passphrase, cost, None))
+            .or_else(|| Some((salt, cost.derive(passphrase, &salt)?)))
+            .ok_or(SealKeyError::System)?;
+        let header = Header { cost, salt, nonce };
+        let cipher = cipher(&derived).ok_or(SealKeyError::System)?;
+        // Reserved at once: a buffer that grew would leave a copy of the key behind.
+        let mut sealed = Zeroizing::new(Vec::with_capacity(encoded.len() + AES_256_GCM.tag_len()));
+        sealed.extend_from_slice(&encoded);
+        cipher
+            .seal_in_place_append_tag(header.nonce(), Aad::from(header.encode()), &mut *sealed)
+            .map_err(|_unspecified| SealKeyError::System)?;
+        Ok(encode_section(
+            LABEL,
+            &[header.encode().as_slice(), &sealed].concat(),
+        ))
     }
-    let mut opened = Zeroizing::new(sealed.to_vec());
-    let der = header
-        .cipher(passphrase)
-        .ok_or(OpenKeyError::System)?
-        .open_in_place(header.nonce(), Aad::from(header.encode()), &mut opened)
-        .map_err(|_unspecified| OpenKeyError::Refused)?;
-    K::from_pkcs8(der).map(OpenedKey).map_err(OpenKeyError::Key)
+
+    /// As [`open_key`], and remembers the derivation.
+    ///
+    /// # Errors
+    /// As [`open_key`].
+    pub fn open_key<K: ExportableKey>(
+        &self,
+        pem: &str,
+        passphrase: &[u8],
+    ) -> Result<OpenedKey<K>, OpenKeyError> {
+        let bytes = decode_section(pem, LABEL).map_err(OpenKeyError::Pem)?;
+        let (header, sealed) = Header::read(&bytes)?;
+        if passphrase.len() > PASSPHRASE_BYTES_MAX {
+            return Err(OpenKeyError::Refused);
+        }
+        let mut opened = Zeroizing::new(sealed.to_vec());
+        let Header { cost, salt, .. } = header;
+        let remembered = self.find(passphrase, cost, Some(salt));
+        let is_new = remembered.is_none();
+        let derived = (remembered.map(|(_, derived)| derived))
+            .or_else(|| cost.derive(passphrase, &salt))
+            .ok_or(OpenKeyError::System)?;
+        let der = cipher(&derived)
+            .ok_or(OpenKeyError::System)?
+            .open_in_place(header.nonce(), Aad::from(header.encode()), &mut opened)
+            .map_err(|_unspecified| OpenKeyError::Refused)?;
+        if is_new {
+            self.remember(passphrase, cost, salt, derived);
+        }
+        K::from_pkcs8(der).map(OpenedKey).map_err(OpenKeyError::Key)
+    }
 }
 
 /// True when only the passphrase is missing. For the fuzzer, which has no time to derive keys.
@@ -260,15 +303,18 @@ impl Header {
     }
 
     fn cipher(&self, passphrase: &[u8]) -> Option<LessSafeKey> {
-        let key = self.cost.derive(passphrase, &self.salt)?;
-        let key = UnboundKey::new(&AES_256_GCM, key.as_slice()).ok()?;
-        Some(LessSafeKey::new(key))
+        cipher(&self.cost.derive(passphrase, &self.salt)?)
     }
 
-    /// Used for one text: salt and nonce are new for each.
+    /// Used for one text: each has a random one.
     fn nonce(&self) -> Nonce {
         Nonce::assume_unique_for_key(self.nonce)
     }
+}
+
+fn cipher(key: &AesKey) -> Option<LessSafeKey> {
+    let key = UnboundKey::new(&AES_256_GCM, key.as_slice()).ok()?;
+    Some(LessSafeKey::new(key))
 }
 
 fn number(bytes: &[u8]) -> Result<(u32, &[u8]), OpenKeyError> {

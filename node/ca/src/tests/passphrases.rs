@@ -48,7 +48,7 @@ fn ca_keys_encrypted_with_a_byte_order_mark_still_open() {
 }
 
 #[test]
-fn shared_passphrase_decrypts_each_key_once() {
+fn one_derivation_opens_all_keys_of_an_authority() {
     let root = TempDir::new().unwrap();
     let folder = root.path().join("ca");
     let sealed = under(WORDS.as_bytes());
@@ -56,11 +56,7 @@ fn shared_passphrase_decrypts_each_key_once() {
     let passphrase = saved(WORDS.as_bytes());
     for _ in 0..2 {
         drop(CaFolder::open(&folder, Some(passphrase.share())).unwrap());
-        assert_eq!(
-            passphrase.opened().count(),
-            3,
-            "two for the mesh, one for the web"
-        );
+        assert_eq!(passphrase.derivations().count(), 1);
     }
     let wrong = CaFolder::open(&folder, Some(phrase("some other words"))).unwrap_err();
     assert!(matches!(wrong, CaError::OpenKey { .. }), "{wrong}");

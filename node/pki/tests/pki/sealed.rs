@@ -1,8 +1,8 @@
 //! Keys under a passphrase: what opens them, what does not, and that nothing leaks.
 
 use caxton_pki::{
-    Custody, ExportableKey, MlDsa87Key, OpenKeyError, P384Key, SealCost, SealKeyError, Signer,
-    open_key, pem, seal_key,
+    Custody, Derivations, ExportableKey, MlDsa87Key, OpenKeyError, P384Key, SealCost, SealKeyError,
+    Signer, open_key, pem, seal_key,
 };
 use proptest::collection::vec;
 use proptest::prelude::{ProptestConfig, any, proptest};
@@ -52,6 +52,37 @@ fn sealed_key_opens_with_its_passphrase() {
         open_key::<MlDsa87Key>(&text, PASSPHRASE),
         Err(OpenKeyError::Key(_))
     ));
+}
+
+#[test]
+fn remembered_derivation_serves_only_its_passphrase_and_cost() {
+    const OTHER: &[u8] = b"another horse, another staple";
+    let (known, key) = (Derivations::default(), ml_dsa());
+    let salt_and_nonce = |text: &str| {
+        let bytes = body(text);
+        (bytes[13..29].to_vec(), bytes[29..41].to_vec())
+    };
+    let first = known.seal_key(&key, PASSPHRASE, cheap()).unwrap();
+    assert!(known.open_key::<MlDsa87Key>(&first, OTHER).is_err());
+    assert_eq!(known.count(), 0, "nothing has opened a key yet");
+    known.open_key::<MlDsa87Key>(&first, PASSPHRASE).unwrap();
+    assert!(known.open_key::<MlDsa87Key>(&first, OTHER).is_err());
+
+    let second = known.seal_key(&key, PASSPHRASE, cheap()).unwrap();
+    let (one, two) = (salt_and_nonce(&first), salt_and_nonce(&second));
+    assert!(one.0 == two.0 && one.1 != two.1);
+    assert_eq!(open(&second, PASSPHRASE), Ok(()));
+
+    let dearer = SealCost::try_new(8 * 1024, 2, 1).unwrap();
+    for (passphrase, cost) in [(OTHER, cheap()), (PASSPHRASE, dearer)] {
+        let text = known.seal_key(&key, passphrase, cost).unwrap();
+        assert_ne!(salt_and_nonce(&text).0, one.0);
+        assert_eq!(open(&text, passphrase), Ok(()));
+    }
+    // As earlier releases sealed each key.
+    let own_salt = seal_key(&key, PASSPHRASE, cheap()).unwrap();
+    known.open_key::<MlDsa87Key>(&own_salt, PASSPHRASE).unwrap();
+    assert_eq!(known.count(), 2);
 }
 
 #[test]
