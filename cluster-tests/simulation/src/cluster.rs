@@ -259,7 +259,7 @@ pub(crate) async fn health(node: NodeId) -> Option<Vec<Health>> {
 
 /// Ends all faults but the steps of clocks, and starts all members.
 pub(crate) fn heal() {
-    events::announce("all faults end".to_owned());
+    events::announce("the present faults end".to_owned());
     network::change(|faults| *faults = NetworkFaults::default());
     for node in members() {
         host::with(node, |host| {

@@ -16,7 +16,7 @@ use crate::{
 pub struct Settings {
     pub scenario: Scenario,
     pub seed: u64,
-    /// The number of nodes at the start; the scenario chooses without it.
+    /// The number of nodes; the scenario chooses without it.
     pub nodes: Option<usize>,
     /// Whether the report has all events.
     pub with_history: bool,

@@ -1,7 +1,7 @@
 //! Runs the simulation as `cargo simulate` does.
 #![cfg(test)]
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, io, path::Path, process::Command};
 
 use caxton_testing::rounds::few_or_all;
 
@@ -142,6 +142,30 @@ fn replicas_leaders_and_agents_spread_over_all_nodes_that_join_under_faults() {
         "--scenario=growth --nodes={}",
         few_or_all(12, 100)
     ));
+}
+
+#[test]
+fn options_without_an_effect_are_refused() {
+    for (arguments, cause) in [
+        (["--scenario=splits", "--nodes=4"], "fixed number of nodes"),
+        (["--seed=18446744073709551615", "--seeds=2"], "last seed"),
+    ] {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_caxton-simulate"));
+        let output = command.args(arguments).output().unwrap();
+        let text = String::from_utf8(output.stderr).unwrap();
+        assert_eq!(output.status.code(), Some(2), "{text}");
+        assert!(text.contains(cause), "{text}");
+    }
+}
+
+#[test]
+fn closed_output_ends_the_runs_without_a_panic() {
+    let (reader, writer) = io::pipe().unwrap();
+    drop(reader);
+    let mut command = Command::new(env!("CARGO_BIN_EXE_caxton-simulate"));
+    let command = command.args(["--scenario=handover", "--seeds=1"]);
+    let output = command.stdout(writer).output().unwrap();
+    assert_eq!(String::from_utf8(output.stderr).unwrap(), "");
 }
 
 /// `.ci/planted` needs a build of its own. This finds out at once that a bug can no longer be planted.

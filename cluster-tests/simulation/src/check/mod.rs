@@ -23,6 +23,7 @@ use crate::{
 /// Ends all faults, waits until the cluster is idle, and checks it. Returns the number of handled messages.
 pub(crate) async fn finish(rollback: Option<Rollback>) -> Result<usize, Violation> {
     cluster::heal();
+    events::announce("no further fault follows; the checks begin".to_owned());
     let members = cluster::members();
     let have_started = || members.iter().all(|node| cluster::running(*node).is_some());
     cluster::until("all nodes start", have_started).await?;

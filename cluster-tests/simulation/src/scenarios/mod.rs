@@ -25,6 +25,9 @@ pub struct Scenario {
     pub(crate) direct: Direct,
 }
 
+/// The scenarios that read [`Settings::nodes`].
+pub const WITH_NODES: [&str; 3] = ["random", "moves_and_restore", "growth"];
+
 macro_rules! scenarios {
     ($($module:ident::$name:ident),* $(,)?) => {
         /// The first is the default.

@@ -239,7 +239,10 @@ impl Program {
         let own = &self.order.address;
         events::record(
             Subject::Task(id),
-            format!("{own} reacts, with {length} entries"),
+            format!(
+                "{own} reacts to {:?} from {}, with {length} entries",
+                handled.performative, handled.sender
+            ),
         );
         if handled.performative != Performative::Query {
             let (mut calls, mut unsent) = (Calls::new(self.run().cloned(), id), Vec::new());

@@ -84,8 +84,7 @@ impl Calls {
                 return journaled(run(), named("sleep"), sleep).await.map(drop);
             }
             Step::Part => {
-                let part = send_part(run()).await;
-                events::record(Subject::Task(self.task), format!("it streams {part}"));
+                let part = send_part(run(), self.task).await;
                 self.parts.push(part);
                 return Ok(());
             }
@@ -111,8 +110,9 @@ impl Calls {
 }
 
 /// Sends a part, which is often that of an earlier attempt, and pauses before the next one.
-async fn send_part(run: &Run) -> u8 {
+async fn send_part(run: &Run, task: TaskId) -> u8 {
     let part = chance::pick(&[0, 0, 1, 2]);
+    events::record(Subject::Task(task), format!("it streams {part}"));
     let sent = run.send_part("application/octet-stream".to_owned(), vec![part]);
     if sent.await.is_err() {
         // Its actor ends the attempt.

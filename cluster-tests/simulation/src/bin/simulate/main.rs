@@ -1,9 +1,5 @@
 //! `cargo simulate`: runs one seed in this process, or many in one process each.
-#![expect(
-    clippy::print_stdout,
-    clippy::disallowed_methods,
-    reason = "this is a command, and it measures real time"
-)]
+#![expect(clippy::disallowed_methods, reason = "it measures real time")]
 
 mod seeds;
 #[expect(
@@ -13,6 +9,7 @@ mod seeds;
 mod system;
 
 use std::{
+    io::{self, Write as _},
     process::ExitCode,
     sync::mpsc,
     thread,
@@ -21,7 +18,7 @@ use std::{
 
 use anyhow::{Context as _, bail};
 use caxton_simulation::{Settings, run, scenarios};
-use clap::{Parser, builder::PossibleValuesParser};
+use clap::{CommandFactory as _, Parser, builder::PossibleValuesParser, error::ErrorKind};
 
 /// Unoptimized futures are large.
 const STACK_BYTES: usize = 64 << 20;
@@ -42,19 +39,19 @@ struct Arguments {
     /// Run so many seeds, on all cores
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     seeds: Option<u64>,
-    /// Run each of them twice, and compare the hashes of their events
+    /// With --seeds: run each seed twice, and compare the hashes of their events
     #[arg(long, requires = "seeds")]
     twice: bool,
-    /// Stop at the first of them that fails
+    /// With --seeds: stop at the first seed that fails
     #[arg(long, requires = "seeds")]
     fail_fast: bool,
-    /// Begin with so many nodes, and not with three to five
+    /// The nodes at the start of `random` and `moves_and_restore`, or at the end of `growth`: 3 to 1000
     #[arg(long, value_parser = clap::value_parser!(u16).range(3..=1_000))]
     nodes: Option<u16>,
     /// A story with fixed faults
     #[arg(long, default_value = "random", value_parser = PossibleValuesParser::new(scenarios::ALL.iter().map(|one| one.name)))]
     scenario: String,
-    /// Print all events, with the logs of the nodes
+    /// Print the events of one seed, with the logs of the nodes
     #[arg(long, conflicts_with = "seeds")]
     history: bool,
     /// Print the branches that were reached
@@ -62,13 +59,39 @@ struct Arguments {
     reached: bool,
 }
 
+impl Arguments {
+    /// Why they do not fit together.
+    fn conflict(&self) -> Option<String> {
+        if self.nodes.is_some() && !scenarios::WITH_NODES.contains(&self.scenario.as_str()) {
+            let (name, others) = (&self.scenario, scenarios::WITH_NODES.join(", "));
+            return Some(format!(
+                "`{name}` has a fixed number of nodes; --nodes is for {others}"
+            ));
+        }
+        let last = self.seed.checked_add(self.seeds.unwrap_or(1) - 1);
+        (last.is_none()).then(|| format!("the last seed would exceed {}", u64::MAX))
+    }
+}
+
 fn main() -> anyhow::Result<ExitCode> {
     let arguments = Arguments::parse();
+    if let Some(conflict) = arguments.conflict() {
+        (Arguments::command().error(ErrorKind::ArgumentConflict, conflict)).exit();
+    }
     let has_passed = match arguments.seeds {
-        Some(count) => seeds::run(&arguments, count)?,
-        None => run_one(&arguments)?,
+        Some(count) => seeds::run(&arguments, count),
+        None => run_one(&arguments),
     };
-    Ok(ExitCode::from(u8::from(!has_passed)))
+    match has_passed {
+        Ok(true) => Ok(ExitCode::SUCCESS),
+        Err(error) if !is_closed_pipe(&error) => Err(error),
+        Ok(false) | Err(_) => Ok(ExitCode::FAILURE),
+    }
+}
+
+/// The reader has seen enough, as `head` does.
+fn is_closed_pipe(error: &anyhow::Error) -> bool {
+    error.downcast_ref().map(io::Error::kind) == Some(io::ErrorKind::BrokenPipe)
 }
 
 fn run_one(arguments: &Arguments) -> anyhow::Result<bool> {
@@ -86,21 +109,25 @@ fn run_one(arguments: &Arguments) -> anyhow::Result<bool> {
     let Ok(report) = ended.recv_timeout(REAL_TIME_MAX) else {
         bail!("seed {seed} has ended without a result, or has not ended within {REAL_TIME_MAX:?}");
     };
-    let report = report?;
-    print!("{}", report.history);
+    let (report, mut out) = (report?, io::stdout());
+    write!(out, "{}", report.history)?;
     for branch in report.reached.iter().filter(|_| arguments.reached) {
-        println!("{REACHED}{branch}");
+        writeln!(out, "{REACHED}{branch}")?;
     }
     if let Some(violation) = &report.violation {
         let again = seeds::arguments_of(arguments, seed).join(" ");
-        println!("{violation}\nseed {seed} has failed: `cargo simulate {again}` repeats it");
+        writeln!(
+            out,
+            "{violation}\nseed {seed} has failed: `cargo simulate {again}` repeats it"
+        )?;
     }
-    println!(
+    writeln!(
+        out,
         "seed {seed}: events {}, {} messages, {:.1} s simulated in {:.1} s",
         report.hash,
         report.messages,
         report.simulated.as_secs_f64(),
         begun.elapsed().as_secs_f64()
-    );
+    )?;
     Ok(report.violation.is_none())
 }

@@ -1,6 +1,13 @@
 //! Runs many seeds, each in a process of its own: libraries have counters that a run would inherit from the one before it.
 
-use std::{collections::BTreeMap, env, process::Command, sync::Mutex, thread};
+use std::{
+    collections::BTreeMap,
+    env,
+    io::{self, Write as _},
+    process::Command,
+    sync::Mutex,
+    thread,
+};
 
 use anyhow::Context as _;
 
@@ -62,7 +69,7 @@ pub(crate) fn run(arguments: &Arguments, count: u64) -> anyhow::Result<bool> {
         let mut totals = totals();
         let is_over = totals.begun == count || (arguments.fail_fast && !totals.failed.is_empty());
         totals.begun += u64::from(!is_over);
-        (!is_over).then(|| arguments.seed.wrapping_add(totals.begun - 1))
+        (!is_over).then(|| arguments.seed + (totals.begun - 1))
     };
     let work = || {
         while let Some(seed) = next() {
@@ -72,7 +79,7 @@ pub(crate) fn run(arguments: &Arguments, count: u64) -> anyhow::Result<bool> {
                 printed.report += &format!("\nseed {seed} has other events in a second run");
             }
             let mut totals = totals();
-            println!("{}", printed.report);
+            writeln!(io::stdout(), "{}", printed.report)?;
             totals.failed.extend((!printed.has_passed).then_some(seed));
             for branch in printed.reached {
                 *totals.reached.entry(branch).or_default() += 1;
@@ -92,10 +99,18 @@ pub(crate) fn run(arguments: &Arguments, count: u64) -> anyhow::Result<bool> {
         .map(|(name, seeds)| (seeds, name))
         .collect();
     reached.sort_unstable();
-    for (seeds, branch) in reached.into_iter().filter(|_| arguments.reached) {
-        println!("{seeds:6} {branch}");
+    let mut out = io::stdout();
+    if arguments.reached {
+        writeln!(out, " seeds that have reached it, and the branch")?;
+        for (seeds, branch) in reached {
+            writeln!(out, "{seeds:6} {branch}")?;
+        }
     }
     totals.failed.sort_unstable();
-    println!("{} seeds; failed: {:?}", totals.begun, totals.failed);
+    let (count, twice) = (
+        totals.begun,
+        if arguments.twice { ", each twice" } else { "" },
+    );
+    writeln!(out, "{count} seeds{twice}; failed: {:?}", totals.failed)?;
     Ok(totals.failed.is_empty())
 }
