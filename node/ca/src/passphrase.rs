@@ -3,7 +3,7 @@
 //!
 //! A passphrase is text, read like any other ([`caxton_files::text`]), without the end of its last line. Some
 //! authorities have keys that were encrypted with the exact bytes of such a file, with a byte-order mark and in any
-//! encoding. They can still be derivations: if the text does not fit, other readings of the same bytes are tried.
+//! encoding. They can still be opened: if the text does not fit, other readings of the same bytes are tried.
 
 use std::{
     fmt, fs,

@@ -1,7 +1,7 @@
 //! Remembers what Argon2id has derived from a passphrase, so that the keys of one owner cost one derivation instead of one each.
 //!
 //! SECURITY: keys that are sealed with a remembered derivation share its salt and its AES key, and differ in their random nonces.
-//! That helps nobody who guesses: one file is enough to test a passphrase.
+//! A shared salt does not make an offline attack cheaper: the attacker needs only one key file to test a passphrase.
 
 use std::{
     fmt,
