@@ -20,6 +20,10 @@ use anyhow::{Context as _, bail};
 use caxton_simulation::{Settings, run, scenarios};
 use clap::{CommandFactory as _, Parser, builder::PossibleValuesParser, error::ErrorKind};
 
+/// The allocator of a real node.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Unoptimized futures are large.
 const STACK_BYTES: usize = 64 << 20;
 
