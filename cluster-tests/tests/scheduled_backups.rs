@@ -11,7 +11,7 @@ use crate::{
     aws::Aws,
     binary,
     node::{
-        checks::until_finding,
+        checks::{FINDINGS, until_finding},
         shell::{run, succeed, three_nodes, until},
     },
 };
@@ -36,7 +36,7 @@ fn configure(home: &mut Home, settings: &str) -> Result<()> {
 fn until_check(home: &Home, text: &str) -> Result<String> {
     until(
         home,
-        &format!("caxton api get /health/ready >ready; grep -e '{text}' ready || ! cat ready"),
+        &format!("{FINDINGS} >found; grep -e '{text}' found || ! cat found"),
     )
 }
 
@@ -54,6 +54,11 @@ fn next_leader_continues_the_backups_in_a_folder_and_keeps_the_newest() -> Resul
         "caxton agent deploy demo:echo && caxton context select node-3",
     )?;
     until_check(&home, "cannot list .*backups")?;
+    let probe = succeed(&home, "caxton api get /health/ready")?;
+    assert!(
+        probe.contains("`backups` needs a credential") && !probe.contains("cannot list"),
+        "{probe}"
+    );
 
     succeed(
         &home,

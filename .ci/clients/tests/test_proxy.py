@@ -13,7 +13,7 @@ from access import KEY, until
 from test_mcp import use as use_mcp
 from test_openai import ask, client_of, create, pieces
 
-# The settings of docs/reference/limits.md, with half of nginx's usual timeout.
+# The settings of docs/operating/proxy.md, with half of nginx's usual timeout.
 CONFIG = """
 daemon off; pid nginx.pid; error_log stderr; events {{}}
 http {{

@@ -4,8 +4,12 @@ use anyhow::Result;
 use caxton_testing::needs;
 
 use super::site::{Provider, Site};
+use crate::node::checks::FINDINGS;
 
-const NAMED: &str = "caxton api GET /health/ready | grep 'does not work'";
+/// A line that succeeds if the node reports that a provider does not work, and why.
+fn outage(cause: &str) -> String {
+    format!("{FINDINGS} | grep 'does not work.*{cause}'")
+}
 
 #[test]
 fn node_serves_messages_and_revokes_keys_while_its_token_is_unplugged() -> Result<()> {
@@ -43,7 +47,7 @@ fn node_serves_messages_and_revokes_keys_while_its_token_is_unplugged() -> Resul
             "echo second-value | caxton secret rotate key --stdin",
             "the key-encryption key cannot be used",
         )?;
-        site.until(1, NAMED)?;
+        site.until(1, &outage(""))?;
         site.stop(1)?;
         site.start(1, &[])?;
     }
@@ -56,7 +60,7 @@ fn node_serves_messages_and_revokes_keys_while_its_token_is_unplugged() -> Resul
         1,
         "caxton security rotate-intermediate --wait; echo second-value | caxton secret rotate key --stdin",
     )?;
-    site.until(1, "caxton api GET /health/ready | grep 'the node reaches'")?;
+    site.until(1, &format!("{FINDINGS} | grep 'the node reaches `'"))?;
     let uses = site.on(
         1,
         "caxton audit list --type administration.key_used --tail 1000 -o ndjson",
@@ -80,14 +84,14 @@ fn leader_without_its_provider_hands_over_and_failed_revocations_can_be_repeated
     site.sh("cp others.yaml node.yaml")?;
     site.grow()?;
     site.sh("echo expired-access-token >first")?;
-    site.until(1, NAMED)?;
+    site.until(1, &outage(""))?;
     site.until(
         2,
         "leader=$(caxton cluster status --jq .leader); test $leader = node-2 -o $leader = node-3",
     )?;
     site.on(
         1,
-        &format!("{NAMED} | grep UNAUTHENTICATED | grep -v expired-access-token"),
+        &(outage("UNAUTHENTICATED") + " | grep -v expired-access-token"),
     )?;
     site.join(4, 2)?;
     site.until_healthy(2)?;
@@ -129,8 +133,8 @@ fn control_node_with_another_token_reports_the_missing_keys() -> Result<()> {
         other.path("token.conf").display().to_string(),
     );
     site.join(2, 1)?;
-    site.until(2, &format!("{NAMED} | grep 'a key of the CA is missing'"))?;
-    site.on(1, "caxton api GET /health/ready | grep 'the node reaches'")
+    site.until(2, &outage("a key of the CA is missing"))?;
+    site.on(1, &format!("{FINDINGS} | grep 'the node reaches `'"))
         .map(drop)
 }
 
@@ -142,8 +146,7 @@ fn key_of_the_ca_that_is_scheduled_for_destruction_is_reported() -> Result<()> {
     site.found(1, "")?;
     site.sh("rm sought")?;
     site.until(1, "mv sought destroyed")?;
-    site.until(1, &format!("{NAMED} | grep DESTROY_SCHEDULED"))
-        .map(drop)
+    site.until(1, &outage("DESTROY_SCHEDULED")).map(drop)
 }
 
 #[test]

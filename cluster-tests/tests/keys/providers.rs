@@ -7,6 +7,7 @@ use caxton_testing::needs;
 use serde_json::{Value, json};
 
 use super::site::{Provider, Site};
+use crate::node::checks::FINDINGS;
 
 /// Succeeds once all nodes have certificates of the newest authorities.
 const RENEWED: &str = "test $(caxton security show --jq '.waiting_for | length') = 0";
@@ -87,7 +88,7 @@ fn check_life(provider: Provider, has_ml_dsa: bool) -> Result<()> {
         uses.contains(&format!("key:{kek}")) && uses.contains("data folder"),
         "{uses}"
     );
-    site.on(2, "caxton api GET /health/ready | grep 'the node reaches'")?;
+    site.on(2, &format!("{FINDINGS} | grep 'the node reaches `'"))?;
     Ok(())
 }
 

@@ -14,6 +14,9 @@ use crate::node::{
 
 const DATA: &str = ".local/share/caxton/dev/node-1";
 
+/// Prints the findings of the context's node, with fewer requests than `caxton doctor`.
+pub(crate) const FINDINGS: &str = r#"caxton api get /api/v1/checks --jq ".items[] | select(.name == \"$(caxton whoami --jq .node)\") | .checks[].text""#;
+
 /// Waits until `caxton doctor` has a check with this result, whose finding contains `text`.
 pub(crate) fn until_finding(home: &Home, check: &str, result: &str, text: &str) -> Result<()> {
     until_in(home, "caxton doctor", check, result, text)
@@ -76,7 +79,7 @@ fn edited_shortened_or_missing_audit_log_fails_its_check_while_the_node_runs() -
         until(
             &home,
             &format!(
-                "(caxton api get /health/ready 2>&1 || true) | grep -q 'not what this node has signed' && grep -q '{finding}' node.log"
+                "(caxton api get /health/ready 2>&1 || true) | grep -q 'audit-log. needs a credential' && grep -q 'not what this node has signed.*{finding}' node.log"
             ),
         )?;
         succeed(&home, &repair)?;

@@ -15,8 +15,7 @@
 //!
 //! [`judge`] decides and is pure. A failed check makes the node not ready; a warning does not.
 //!
-//! SECURITY: `/health/ready` needs no credential, so texts contain figures and dates, and never a path, name or
-//! address.
+//! SECURITY: `/health/ready` needs no credential, so it shows the checks as [`Check::for_anybody`] returns them.
 
 mod backups;
 mod mirror;
@@ -44,6 +43,25 @@ use words::{ago, bytes, date, span};
 
 /// Elections take less time, also while a node starts.
 const ELECTION_MAX: Duration = Duration::from_secs(15);
+
+/// The checks whose texts contain figures and dates, and never a path, name, address or error. So do those of [`Kind::ALL`].
+const PUBLIC: &[&str] = &[
+    "lifecycle",
+    "store",
+    "disk",
+    "encryption",
+    "secrets",
+    "tools",
+    "workers",
+    "members",
+    "control-group",
+    "partitions",
+    "clock",
+    "drain",
+    "freeze",
+    "outboxes",
+    "dead-letters",
+];
 
 /// Lifecycle phase of the node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -99,6 +117,21 @@ impl Check {
             outcome: CheckStatus::Pass,
             text: text.into(),
             remedy: None,
+        }
+    }
+
+    /// What a caller without a credential may see: the outcome, and the texts only of a check that is known to name nothing.
+    #[must_use]
+    pub fn for_anybody(self) -> Self {
+        let name = self.name;
+        if PUBLIC.contains(&name) || Kind::ALL.iter().any(|kind| kind.word() == name) {
+            return self;
+        }
+        let remedy = "run caxton doctor, or request /api/v1/checks, with a credential that may read the node";
+        Self {
+            text: format!("the finding of `{name}` needs a credential"),
+            remedy: self.remedy.map(|_| remedy.to_owned()),
+            ..self
         }
     }
 

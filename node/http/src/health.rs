@@ -21,7 +21,7 @@ pub(super) async fn live(_none: NoQuery) -> Json<Health> {
 }
 
 pub(super) async fn ready(State(context): Shared, _none: NoQuery) -> (StatusCode, Json<Health>) {
-    let checks = context.checks();
+    let checks = Vec::from_iter(context.checks().into_iter().map(Check::for_anybody));
     let status = match CheckStatus::worst(&checks) {
         CheckStatus::Pass | CheckStatus::Warn => StatusCode::OK,
         CheckStatus::Fail => StatusCode::SERVICE_UNAVAILABLE,

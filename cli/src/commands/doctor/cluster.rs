@@ -10,14 +10,28 @@ use caxton_api::{
 use super::{super::cluster::cause, Check, CheckStatus};
 use crate::{
     client::{Client, Request},
+    error::CliError,
     exit::Exit,
 };
 
 /// More nodes than a cluster can have.
 const NODES_MAX: usize = 10_000;
 
+/// The checks of the nodes that have responded, and the names of the other nodes.
+type OfNodes = Result<(Vec<NodeChecks>, BTreeSet<String>), CliError>;
+
+pub(super) async fn of_nodes(client: &Client) -> OfNodes {
+    let request = Request::get(paths::CHECKS);
+    client.list_with_missing(request, NODES_MAX).await
+}
+
 /// The checks. `own` is the node of the context, and `shown` has its checks that are listed already.
-pub(super) async fn checks(client: &Client, own: &str, shown: &[Check]) -> Vec<Check> {
+pub(super) async fn checks(
+    client: &Client,
+    own: &str,
+    nodes: OfNodes,
+    shown: &[Check],
+) -> Vec<Check> {
     let status: ClusterStatus = match client.call(Request::get(paths::CLUSTER)).await {
         Ok(status) => status,
         Err(error) if error.exit == Exit::NotFound => {
@@ -31,10 +45,7 @@ pub(super) async fn checks(client: &Client, own: &str, shown: &[Check]) -> Vec<C
         .unwrap_or_default();
     let mut checks = vec![membership(&status, &members)];
     checks.extend(versions(&members));
-    match client
-        .list_with_missing(Request::get(paths::CHECKS), NODES_MAX)
-        .await
-    {
+    match nodes {
         Ok((nodes, missing)) => {
             checks.extend(merged(nodes, own, shown));
             checks.extend(silent(&missing, &members));

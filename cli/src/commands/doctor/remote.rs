@@ -2,7 +2,7 @@
 
 use caxton_api::{
     paths,
-    types::{Health, Node, Whoami},
+    types::{Health, Node, NodeChecks, Whoami},
 };
 use jiff::{Timestamp, civil::DateTime, fmt::rfc2822, tz::TimeZone};
 use reqwest::{Response, header::DATE};
@@ -64,14 +64,20 @@ pub(super) async fn checks(app: &App) -> Vec<Check> {
             checks.push(Check::pass("node", place));
             checks.push(Check::pass("trust", trust));
             checks.push(clock(&answer, Timestamp::now()));
-            checks.extend(readiness(&client).await);
-            let node = access(&client, &mut checks).await;
-            if let Some(node) = &node {
-                checks.extend(protection(node.development, &checks));
-                let of_cluster = cluster::checks(&client, &node.name, &checks).await;
-                checks.extend(of_cluster);
-                checks.push(super::deadlocks::check(&client).await);
+            let mut probed = readiness(&client).await;
+            let Some(node) = access(&client, &mut probed).await else {
+                return [checks, probed].concat();
+            };
+            let nodes = cluster::of_nodes(&client).await;
+            let mut listed = nodes.iter().flat_map(|(nodes, _missing)| nodes);
+            if let Some(own) = listed.find(|one| one.name == node.name) {
+                add_findings(&mut probed, own);
             }
+            checks.extend(probed);
+            checks.extend(protection(node.development, &checks));
+            let of_cluster = cluster::checks(&client, &node.name, nodes, &checks).await;
+            checks.extend(of_cluster);
+            checks.push(super::deadlocks::check(&client).await);
             checks
         }
     }
@@ -204,6 +210,20 @@ async fn readiness(client: &Client) -> Vec<Check> {
             };
             let own = own.into_iter().map(Check::of_node);
             [first].into_iter().chain(own).collect()
+        }
+    }
+}
+
+/// The probe needs no credential, and so withholds the findings that name something. The node's list of checks has them.
+fn add_findings(probed: &mut [Check], own: &NodeChecks) {
+    // `access` has added the operator and the reason to the finding of the freeze.
+    for whole in own.checks.iter().filter(|one| one.name != freeze::CHECK) {
+        if let Some(check) = probed.iter_mut().find(|check| check.check == whole.name) {
+            let public = std::mem::replace(check, Check::of_node(whole.clone()));
+            // The first line repeats the findings of the failed checks.
+            if let Some(readiness) = probed.first_mut() {
+                readiness.found = readiness.found.replace(&public.found, &whole.text);
+            }
         }
     }
 }

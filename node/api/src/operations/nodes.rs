@@ -112,7 +112,11 @@ fn health() -> Vec<Operation> {
             .local()
             .json::<Health>(200, "The node is running"),
         get("ready", READY)
-            .doc("Reports whether the node is ready for requests, with the result of every check.")
+            .doc(
+                "Reports whether the node is ready for requests, with the result of every check.\n\n\
+                 Findings that can contain a name, path or error, such as those of `backups`, are \
+                 withheld. `/api/v1/checks` has them.",
+            )
             .access(Access::Public)
             .local()
             .json::<Health>(

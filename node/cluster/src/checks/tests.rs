@@ -443,3 +443,47 @@ fn checks_do_not_pass_while_what_they_promise_is_missing() {
         );
     }
 }
+
+#[test]
+fn checks_for_anybody_have_every_outcome_and_no_name_or_error() {
+    let canary = || "canary".to_owned();
+    let mut facts = healthy();
+    facts.tenants = vec![(canary().parse().unwrap(), Fill { used: 9, max: 10 })];
+    facts.key_providers = [(canary(), Some(canary()))].into();
+    facts.audit_verification = Some(caxton_audit_service::Verification {
+        at: facts.now,
+        lines: 0,
+        finding: Some(canary()),
+    });
+    facts.backups = Some(BackupFacts {
+        taken: Some(facts.now),
+        bytes: 1,
+        name: canary(),
+        every: Duration::from_secs(DAY),
+        started: facts.now,
+        seen: None,
+        failure: None,
+    });
+    facts.mirror = Some(MirrorFacts {
+        failure: Some(canary()),
+        ..MirrorFacts::default()
+    });
+    let failing = |name| caxton_environment::jobs::JobStatus {
+        name,
+        last_success: None,
+        backlog: 0,
+        failure: Some(canary()),
+        busy_since: None,
+    };
+    facts.jobs = Vec::from(["audit-export-file", "otlp-logs", "rotation-ca"].map(failing));
+
+    let names_canary = |check: &Check| format!("{check:?}").contains("canary");
+    let checks = judge(&facts);
+    assert_eq!(checks.iter().filter(|one| names_canary(one)).count(), 8);
+    for check in checks {
+        let public = check.clone().for_anybody();
+        assert!(!names_canary(&public), "{public:?}");
+        assert_eq!(public.outcome, check.outcome);
+        assert!(names_canary(&check) || public == check, "{public:?}");
+    }
+}

@@ -56,7 +56,7 @@ impl HandlerContext {
         &self.app.config
     }
 
-    /// The results of the readiness checks, which are public.
+    /// The results of the readiness checks.
     pub(crate) fn checks(&self) -> Vec<Check> {
         judge(&self.facts())
     }
