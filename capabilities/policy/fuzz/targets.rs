@@ -42,7 +42,7 @@ pub(crate) fn document(bytes: &[u8]) -> bool {
         }
     };
     assert!(bytes.len() <= DOCUMENT_BYTES_MAX);
-    let lints = lint(std::slice::from_ref(&document), None);
+    let lints = lint(std::slice::from_ref(&document));
     let name = document.name.clone();
     let Some(engine) = engine(document) else {
         return false;

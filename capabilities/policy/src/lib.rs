@@ -40,6 +40,6 @@ pub use document::{
 };
 pub use engine::{Considered, Engine, Explanation, Said};
 pub use import::{Imported, RULES_MAX, import};
-pub use lint::{Code, Known, Lint, lint};
+pub use lint::{Code, Lint, lint};
 pub use load::{DOCUMENTS_MAX, POLICIES_MAX, Source, builtin, load};
 pub use problem::{PROBLEMS_MAX, Position, Problem, Problems};

@@ -31,8 +31,6 @@ pub enum Code {
     Shadowed,
     /// The rule permits every principal on every resource.
     Unconditional,
-    /// The rule names an unknown principal.
-    UnknownPrincipal,
     /// The rule reads the clock of an unknown time zone.
     UnknownZone,
     /// The rule permits only what another rule forbids.
@@ -57,7 +55,6 @@ impl Code {
         Self::Invalid,
         Self::Shadowed,
         Self::Unconditional,
-        Self::UnknownPrincipal,
         Self::UnknownZone,
         Self::Contradiction,
         Self::NeverApplies,
@@ -75,7 +72,6 @@ impl Code {
             Self::Invalid => "CX-POL-000",
             Self::Shadowed => "CX-POL-001",
             Self::Unconditional => "CX-POL-002",
-            Self::UnknownPrincipal => "CX-POL-003",
             Self::UnknownZone => "CX-POL-004",
             Self::Contradiction => "CX-POL-005",
             Self::NeverApplies => "CX-POL-006",
@@ -149,22 +145,9 @@ impl Lint {
     }
 }
 
-/// The names that exist. Without them no name is reported as unknown.
-#[derive(Clone, Default, Debug)]
-pub struct Known {
-    /// Names of operators.
-    pub operators: BTreeSet<String>,
-    /// Names of API keys.
-    pub keys: BTreeSet<String>,
-    /// Agents, as `tenant/agent`.
-    pub agents: BTreeSet<String>,
-    /// Groups.
-    pub groups: BTreeSet<String>,
-}
-
 /// Checks documents, each by itself and against the others. Results are sorted by document and position.
 #[must_use]
-pub fn lint(documents: &[PolicyDocument], known: Option<&Known>) -> Vec<Lint> {
+pub fn lint(documents: &[PolicyDocument]) -> Vec<Lint> {
     let mut lints = Vec::new();
     let mut sound = vec![];
     for document in documents {
@@ -191,7 +174,7 @@ pub fn lint(documents: &[PolicyDocument], known: Option<&Known>) -> Vec<Lint> {
         sound.push(read);
     }
     let rules: Vec<&Rule> = sound.iter().flat_map(|read| &read.rules).collect();
-    alone(&rules, known, &mut lints);
+    alone(&rules, &mut lints);
     beside_each_other(&rules, &mut lints);
     let order = |name: &Name| documents.iter().position(|document| document.name == *name);
     lints.sort_by_key(|lint| (order(&lint.document), lint.place, lint.code));
@@ -222,7 +205,7 @@ fn warnings(read: &Read, schema: &cedar_policy::Schema, lints: &mut Vec<Lint>) {
     }
 }
 
-fn alone(rules: &[&Rule], known: Option<&Known>, lints: &mut Vec<Lint>) {
+fn alone(rules: &[&Rule], lints: &mut Vec<Lint>) {
     for rule in rules {
         let body = &rule.body;
         let anyone = matches!(body.principal, PrincipalConstraint::Any);
@@ -250,16 +233,23 @@ fn alone(rules: &[&Rule], known: Option<&Known>, lints: &mut Vec<Lint>) {
             .iter()
             .filter_map(misnamed)
             .chain(impossible_contexts(body))
+            .chain(api_key_as_principal(&body.principal))
         {
             lints.push(Lint::of(Code::NeverApplies, rule, &message));
         }
-        if let Some(known) = known {
-            for name in unknown_entities(rule, known) {
-                let message = format!("{name} does not exist");
-                lints.push(Lint::of(Code::UnknownPrincipal, rule, &message));
-            }
-        }
     }
+}
+
+/// The schema has this type of principal, because stored rules can name it. No node decides a request with it.
+fn api_key_as_principal(principal: &PrincipalConstraint) -> Option<String> {
+    use PrincipalConstraint::{Eq, In, Is, IsIn};
+    let kind = match principal {
+        Eq(EntityOrSlot::Entity(one)) | In(EntityOrSlot::Entity(one)) => &one.ty,
+        Is(kind) | IsIn(kind, _) => kind,
+        _ => return None,
+    };
+    let message = "the principal of a request is never an API key, but its operator: name the operator, or give the key scopes";
+    (kind.to_string() == "ApiKey").then(|| message.to_owned())
 }
 
 /// Why no request can have this principal or resource.
@@ -285,21 +275,6 @@ fn misnamed(entity: &cedar_policy::EntityUid) -> Option<String> {
         _ => return None,
     };
     Some(format!("{entity} matches no request: write \"{form}\""))
-}
-
-fn unknown_entities(rule: &Rule, known: &Known) -> BTreeSet<String> {
-    let named = rule.policy.entity_literals();
-    let unknown = named.into_iter().filter(|entity| {
-        let id: &str = entity.id().as_ref();
-        match entity.type_name().basename() {
-            "Operator" => !known.operators.contains(id),
-            "ApiKey" => !known.keys.contains(id),
-            "Agent" => !known.agents.contains(id),
-            "Group" => !known.groups.contains(id),
-            _ => false,
-        }
-    });
-    unknown.map(|entity| entity.to_string()).collect()
 }
 
 fn beside_each_other(rules: &[&Rule], lints: &mut Vec<Lint>) {
@@ -408,12 +383,7 @@ mod tests {
 
     #[track_caller]
     fn check(text: &str, expected: &[(&str, &str)]) {
-        check_known(text, None, expected);
-    }
-
-    #[track_caller]
-    fn check_known(text: &str, known: Option<&Known>, expected: &[(&str, &str)]) {
-        let lints = lint(&[document("first", text)], known);
+        let lints = lint(&[document("first", text)]);
         let told: Vec<_> = lints
             .iter()
             .map(|lint| (lint.rule.as_str(), lint.code.as_str()))
@@ -439,8 +409,8 @@ mod tests {
             &[("narrow", "CX-POL-001")],
         );
         check(
-            "@id(\"one\") permit (principal is ApiKey, action == Action::\"stop\", resource is Agent);
-             @id(\"two\") permit (principal is ApiKey, action == Action::\"stop\", resource is Agent);",
+            "@id(\"one\") permit (principal is Operator in Group::\"a\", action == Action::\"stop\", resource is Agent);
+             @id(\"two\") permit (principal is Operator in Group::\"a\", action == Action::\"stop\", resource is Agent);",
             &[("two", "CX-POL-001")],
         );
         check(
@@ -462,25 +432,29 @@ mod tests {
     }
 
     #[test]
-    fn unknown_principal_is_reported() {
-        let known = Known {
-            operators: ["ada".to_owned()].into(),
-            ..Known::default()
-        };
-        let text = "@id(\"one\") permit (principal == Operator::\"ada\", action == Action::\"stop\", resource is Agent)
-            when { principal in Group::\"ghosts\" };";
-        check_known(text, Some(&known), &[("one", "CX-POL-003")]);
-        check(text, &[]);
+    fn rule_for_an_api_key_as_principal_can_never_apply() {
+        let rule = |scope| format!(r#"@id("one") forbid ({scope});"#);
+        for principal in [
+            r#"== ApiKey::"ci""#,
+            r#"in ApiKey::"ci""#,
+            "is ApiKey",
+            r#"is ApiKey in Group::"a""#,
+        ] {
+            let text = rule(format!("principal {principal}, action, resource"));
+            check(&text, &[("one", "CX-POL-006")]);
+        }
+        let of_resource = r#"principal, action, resource == ApiKey::"ci""#;
+        check(&rule(of_resource.to_owned()), &[]);
     }
 
     #[test]
     fn unknown_zone_and_invalid_text_are_reported() {
         check(
-            "@id(\"one\") permit (principal is ApiKey, action, resource) when { context.clock[\"Mars/Olympus\"].minute > 1 };",
+            "@id(\"one\") permit (principal is Operator in Group::\"a\", action, resource) when { context.clock[\"Mars/Olympus\"].minute > 1 };",
             &[("one", "CX-POL-004")],
         );
         check(
-            "@id(\"one\") permit (principal is ApiKey, action, resource) when { context.postur == 1 };",
+            "@id(\"one\") permit (principal is Operator in Group::\"a\", action, resource) when { context.postur == 1 };",
             &[("one", "CX-POL-000")],
         );
         check("permit (", &[("", "CX-POL-000")]);
@@ -489,8 +463,8 @@ mod tests {
     #[test]
     fn permit_that_another_rule_forbids_is_a_contradiction() {
         check(
-            "@id(\"one\") permit (principal is ApiKey, action == Action::\"stop\", resource is Agent) when { context has risk };
-             @id(\"two\") forbid (principal is ApiKey, action in Action::\"run\", resource);",
+            "@id(\"one\") permit (principal is Operator in Group::\"a\", action == Action::\"stop\", resource is Agent) when { context has risk };
+             @id(\"two\") forbid (principal is Operator in Group::\"a\", action in Action::\"run\", resource);",
             &[("one", "CX-POL-005")],
         );
     }
@@ -529,11 +503,11 @@ mod tests {
     #[test]
     fn rule_that_can_never_apply_is_reported() {
         check(
-            "@id(\"one\") permit (principal is ApiKey, action, resource) when { resource is Agent && resource is Node };",
+            "@id(\"one\") permit (principal is Operator in Group::\"a\", action, resource) when { resource is Agent && resource is Node };",
             &[("one", "CX-POL-006")],
         );
         check(
-            "@id(\"one\") permit (principal is ApiKey, action == Action::\"audit-read\", resource is Agent);",
+            "@id(\"one\") permit (principal is Operator in Group::\"a\", action == Action::\"audit-read\", resource is Agent);",
             &[("one", "CX-POL-006")],
         );
     }

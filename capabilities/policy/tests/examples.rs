@@ -35,7 +35,7 @@ fn shipped_policies_pass_their_cases() {
         assert_eq!(codes, [Code::DefaultDeny]);
         documents.push(imported.document);
     }
-    assert_eq!(lint(&documents, None), []);
+    assert_eq!(lint(&documents), []);
     let engine = load(&Source {
         epoch: 1,
         owner: Some(&author),

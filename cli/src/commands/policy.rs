@@ -39,7 +39,7 @@ pub(super) async fn run(app: &App, command: PolicyCommand) -> Result<Exit, CliEr
     match command {
         PolicyCommand::Lint { files } => {
             let documents = documents(&files)?;
-            let found = lint(&documents, None);
+            let found = lint(&documents);
             let rows: Vec<Value> = found.iter().map(row).collect();
             app.terminal.list(&shapes::LINT, &rows)?;
             for lint in &found {

@@ -57,7 +57,7 @@ fn check_refused(text: &str, expected: &str) {
 }
 
 fn codes(text: &str) -> Vec<Code> {
-    let lints = lint(&[document("first", text)], None);
+    let lints = lint(&[document("first", text)]);
     lints.iter().map(|lint| lint.code).collect()
 }
 

@@ -104,7 +104,7 @@ pub(crate) async fn apply_policy(call: &Call) -> Answer<Plan<'_>> {
         let row = access.policies.get(&name);
         let row = row.ok_or_else(|| missing("policy", name.as_str()))?;
         let own = documents(&[(name.clone(), row.clone())].into());
-        let warnings = lint(&own, None).into_iter();
+        let warnings = lint(&own).into_iter();
         let warnings = warnings.map(|one| format!("{}: {}: {}", one.code, one.rule, one.message));
         Answer::Ok(Json(PolicyApplied {
             outcome: outcome.to_owned(),
