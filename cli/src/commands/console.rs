@@ -56,7 +56,7 @@ pub(super) async fn open(app: &App, args: OpenConsole) -> Result<Exit, CliError>
     Ok(Exit::Ok)
 }
 
-/// Prints the classical roots. Browsers refuse to import a file with a post-quantum one.
+/// Prints the roots of the cluster, the classical ones first.
 pub(super) async fn certificate(app: &App) -> Result<Exit, CliError> {
     let roots: TrustedRoots = app.client()?.call(Request::get(paths::TRUST)).await?;
     let all = CertificateDer::pem_slice_iter(roots.pem.as_bytes()).flatten();

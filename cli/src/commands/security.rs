@@ -77,6 +77,10 @@ pub(super) async fn run(app: &App, command: SecurityCommand) -> Result<Exit, Cli
         SecurityCommand::Show(args) if !args.files.is_empty() => show_files(app, &args.files),
         SecurityCommand::Show(args) => match &args.ca.dir {
             Some(dir) => {
+                let from = &args.ca.passphrase;
+                if from.passphrase_file.is_some() || from.passphrase_stdin {
+                    offline::open(app, dir, from)?;
+                }
                 let view = CaView::read(dir).map_err(|error| refused(&error))?;
                 show(app, &view.report())
             }

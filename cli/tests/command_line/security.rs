@@ -57,3 +57,21 @@ fn cluster_init_suggests_selecting_its_context() {
     let select = "caxton context select acme.example";
     assert!(ran.err.contains(select), "{}", ran.err);
 }
+
+#[test]
+fn show_refuses_a_wrong_passphrase_and_needs_none() {
+    let home = Home::new();
+    home.write_passphrase();
+    let run = |line: &str| home.run(&line.split(' ').collect::<Vec<_>>());
+    let made = run("security init-ca --dir ca --passphrase-file phrase");
+    assert_eq!(made.code, 0, "{made:?}");
+    let with_passphrase = "security show --dir ca --passphrase-file phrase";
+    assert_eq!(run(with_passphrase).code, 0);
+    fs::write(home.path().join("phrase"), "another long passphrase").unwrap();
+    let refused = run(with_passphrase);
+    assert!(
+        refused.code != 0 && refused.err.contains("passphrase"),
+        "{refused:?}"
+    );
+    assert_eq!(run("security show --dir ca").code, 0);
+}
