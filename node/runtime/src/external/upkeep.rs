@@ -148,7 +148,7 @@ impl External {
             self.audit
                 .append(event.ended(Ending::Success, &format!("new data key under key {key}")));
         }
-        tracing::info!(secrets = rows.len(), "rotated the data keys of secrets");
+        tracing::info!(secrets = rows.len(), "gave secrets new data keys");
         (due.len(), resealed)
     }
 }
