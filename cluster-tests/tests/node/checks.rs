@@ -381,3 +381,15 @@ fn messages_that_wait_for_a_lost_node_and_a_node_that_stops_are_reported() -> Re
     first.terminate()?;
     until_finding(&home, "lifecycle", "fail", "draining")
 }
+
+#[test]
+fn local_doctor_names_the_command_that_ends_the_freeze_of_the_cluster() -> Result<()> {
+    let home = Home::new(binary())?;
+    let _node = home.start_node(&[])?;
+    succeed(&home, "caxton agent freeze --all --yes")?;
+    let commands = r#"[.. | .command? // empty | select(contains("unfreeze"))] | unique[]"#;
+    let doctor = format!("caxton --local {DATA} doctor");
+    let advised = succeed(&home, &format!("{doctor} --jq '{commands}' || true"))?;
+    assert_eq!(advised, "caxton agent unfreeze");
+    until_in(&home, &doctor, "deadlocks", "skip", "local socket")
+}

@@ -25,6 +25,9 @@ const NAMED_MAX: usize = 16;
 type Waits = BTreeMap<String, (String, BTreeSet<String>)>;
 
 pub(super) async fn check(client: &Client) -> Check {
+    if client.local_data().is_some() {
+        return Check::skip(NAME, "the local socket does not list runs");
+    }
     (find(client).await).unwrap_or_else(|error| Check::skip(NAME, error.what))
 }
 

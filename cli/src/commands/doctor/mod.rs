@@ -143,11 +143,22 @@ impl Check {
     }
 }
 
+/// Ends the freeze of the cluster. With `--local` it would end only a freeze of that node.
+const UNFREEZE: &str = "caxton agent unfreeze";
+
+/// A suggested command, with the flags by which `doctor` has reached its node.
+fn on_same_node(app: &App, command: &str) -> String {
+    if command == UNFREEZE && app.global.local.is_some() {
+        return command.to_owned();
+    }
+    app.invocation.on_same_node(command)
+}
+
 /// The command for a check of a node that does not pass.
 fn command_for(check: &str) -> Option<&'static str> {
     Some(match check {
         "drain" => "caxton cluster drain --undo",
-        "freeze" => "caxton agent unfreeze",
+        "freeze" => UNFREEZE,
         "dead-letters" => "caxton message dead-letters list",
         "api-keys" => "caxton apikey list",
         "members" | "control-group" | "ports" | "mtu" | "seeds" | "contact" => {
@@ -189,7 +200,7 @@ async fn problems(app: &App, checks: &[Check]) -> Vec<Finding> {
     let mut found: Vec<Finding> = found.await.unwrap_or_default();
     for finding in &mut found {
         let command = Some(&*finding.command).filter(|command| is_safe_to_paste(command));
-        finding.command = (app.invocation).on_same_node(command.unwrap_or("caxton doctor"));
+        finding.command = on_same_node(app, command.unwrap_or("caxton doctor"));
     }
     found
 }
@@ -199,7 +210,7 @@ pub(super) async fn checks(app: &App) -> Vec<Check> {
     let mut checks = remote::checks(app).await;
     checks.extend(local::checks());
     for command in checks.iter_mut().filter_map(|check| check.command.as_mut()) {
-        *command = app.invocation.on_same_node(command);
+        *command = on_same_node(app, command);
     }
     checks
 }
