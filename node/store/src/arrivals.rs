@@ -28,6 +28,9 @@ use super::{
 pub(super) const ARRIVALS_MAX: u64 = 1_024;
 /// The rows of arrivals start with this.
 const ARRIVED: &str = "arrived/";
+/// In place of a node, in the row of a fingerprint. A repetition can come under another name: it may have been on its way while its
+/// sender moved into another partition.
+const ANY: &str = "arrived/_any/";
 /// In place of a node, whose name a backup does not have.
 const RESTORED: &str = "arrived/_restored/";
 /// The ring of the rows that have come with agents from other ledgers, and its size: all that eight ledgers have of one node.
@@ -188,13 +191,14 @@ impl Group<'_> {
         new: &StoredMessage,
         arrival: &Arrival,
     ) -> Applied<Acceptance> {
-        let known = arrival.row(&arrival.fingerprint);
+        let known = [ANY, &arrival.fingerprint].concat();
         let restored = [RESTORED, &arrival.fingerprint].concat();
-        for name in [&known, &restored] {
+        // Caxton 0.1 and 0.2 have stored fingerprints under the name of the node.
+        for name in [&known, &arrival.row(&arrival.fingerprint), &restored] {
             if let Some(row) = self.meta.get(name)? {
                 let (sequence, receiver) = read_arrival(row.value())?;
                 // A restore that did not end leaves its rows, and a new agent can have taken the name since.
-                let is_own = *name == known || receiver == Some(new.agent);
+                let is_own = *name != restored || receiver == Some(new.agent);
                 if is_own && !self.is_void(new, sequence)? {
                     return Ok(Acceptance {
                         sequence,
@@ -221,7 +225,11 @@ impl Group<'_> {
         self.take_from_own_outbox(new)?;
         let acceptance = self.accept(new)?;
         if let Some(oldest) = oldest {
-            self.meta.remove(&arrival.row(&oldest))?;
+            self.meta.remove(&[ANY, &oldest].concat())?;
+            let of_node = arrival.row(&oldest);
+            if self.meta.get(&of_node)?.is_some() {
+                self.meta.remove(&of_node)?;
+            }
         }
         self.put_meta(&known, &encode(&(acceptance.sequence, new.agent))?)?;
         self.put_meta(&slot, &encode(&arrival.fingerprint)?)?;

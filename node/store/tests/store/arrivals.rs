@@ -27,6 +27,21 @@ async fn arrive(store: &Store, from: &str, envelope: Arc<Envelope>) -> bool {
 }
 
 #[tokio::test]
+async fn late_repetition_is_a_duplicate_after_its_sender_has_moved() {
+    let folder = tempfile::tempdir().unwrap();
+    let options = Options {
+        tombstones_max: 5,
+        ..Options::default()
+    };
+    let store = open_with(folder.path(), options);
+    for number in 1..100 {
+        assert!(!arrive(&store, "partition-2", message(number)).await);
+    }
+    assert_eq!(store.message_state(id(1)).unwrap(), MessageState::Unknown);
+    assert!(arrive(&store, "partition-3", message(1)).await);
+}
+
+#[tokio::test]
 async fn last_messages_of_a_node_are_duplicates_after_their_ids_were_deleted() {
     let folder = tempfile::tempdir().unwrap();
     let options = Options {
