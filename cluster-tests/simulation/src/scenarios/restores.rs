@@ -97,6 +97,11 @@ pub(super) async fn missed_restore(settings: Settings) -> Result<usize, Violatio
         lag();
     }
     let before = known();
+    let is_left_out = matches!(restore::is_left_out(late, &archive).await, Ok(true));
+    expect(
+        !is_left_out,
+        format!("{late} does not say that the vault exists"),
+    )?;
     restore::restore_vault(&archive).await?;
     let restored_ms = scheduler::now_ms();
     expect(known() == before, format!("{late} has missed the restore"))?;

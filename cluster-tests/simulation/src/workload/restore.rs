@@ -74,11 +74,16 @@ async fn perform(leader: NodeId, step: Vec<u8>) -> anyhow::Result<Vec<u8>> {
     .await
 }
 
+/// Whether a restore through this node leaves the vault out, because it exists.
+pub(crate) async fn is_left_out(node: NodeId, archive: &Archive) -> anyhow::Result<bool> {
+    let question = archive.question(&BTreeSet::from([address(VAULT)]), false);
+    Ok(!Archive::existing(&perform(node, question).await?)?.is_empty())
+}
+
 /// As `caxton backup restore --only`.
 async fn restore(archive: Arc<Archive>) -> anyhow::Result<()> {
     let (leader, wanted) = (control_leader()?, BTreeSet::from([address(VAULT)]));
-    let existing = perform(leader, archive.question(&wanted, false)).await?;
-    if !Archive::existing(&existing)?.is_empty() {
+    if is_left_out(leader, &archive).await? {
         return Ok(());
     }
     // The archive blocks for each answer, which this thread cannot. So it is asked again for each step, with the answers so far.

@@ -163,6 +163,12 @@ impl Partitions {
             [] => Vec::new(),
             bytes => decode(bytes).map_err(PartitionError::Invalid)?.0,
         };
+        // This node's copy of the directory can still have an agent that was deleted, and the restore would leave that agent out.
+        let is_any_taken = agents.iter().any(|(agent, _)| self.is_taken(agent));
+        if is_any_taken && !self.parts.control.refresh().await {
+            let reason = "this node cannot confirm which agents exist, because it reaches no leader of the control group";
+            return Err(PartitionError::Unavailable(reason.to_owned()));
+        }
         let incomplete: BTreeSet<Address> = shards
             .iter()
             .filter(|(shard, id)| {
