@@ -154,7 +154,8 @@ impl Calls {
             | CallKind::IsComplete
             | CallKind::Compare
             | CallKind::Commit
-            | CallKind::FollowRows => {
+            | CallKind::FollowRows
+            | CallKind::LastRevision => {
                 let control = self.control.as_ref().ok_or(NOT_SERVED)?;
                 control.serve(from, kind, request).await
             }

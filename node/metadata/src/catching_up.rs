@@ -9,9 +9,7 @@ use std::{
 use tokio::time::{sleep, timeout};
 
 use super::{
-    control_state::ControlState,
-    messages::{FOLLOW_ROWS, FollowRequest, Position},
-    role::Role,
+    change::GroupKey, control_state::ControlState, messages::LAST_REVISION, role::Role,
     take_part::ANSWER_TIMEOUT,
 };
 
@@ -48,25 +46,21 @@ impl ControlState {
             leader: Some(leader),
         } = known.await.ok()?.clone()
         else {
-            return Some(());
-        };
-        let position = (self.rows).with(|rows| Position::complete(rows.group(), rows.revision()));
-        // The leader answers at once, because the request names none.
-        let request = FollowRequest {
-            position,
-            leader: None,
+            return self.confirmed_revision().await.map(drop);
         };
         let sender = self.connected().await?;
-        let news = sender
-            .call(&leader, FOLLOW_ROWS, request, ANSWER_TIMEOUT)
-            .await
-            .ok()?;
-        // A node names itself only after it has applied everything that was committed before its election.
-        let is_acting = news.leader.as_deref() == Some(&*leader);
-        let last = news.complete.filter(|_| is_acting)?;
+        let answer = sender.call(&leader, LAST_REVISION, (), ANSWER_TIMEOUT);
+        let (group, last) = answer.await.ok()??;
         let mut revision = self.revision();
         let reached = revision.wait_for(|revision| *revision >= last);
         timeout(ANSWER_TIMEOUT, reached).await.ok()?.ok()?;
-        (self.group() == news.group).then_some(())
+        (self.group() == group).then_some(())
+    }
+
+    /// The group and its revision, if a majority confirms that this node leads. Its role is not enough: a node that was paused
+    /// still has the role when the others have elected another leader and committed more rows.
+    pub(super) async fn confirmed_revision(&self) -> Option<(GroupKey, u64)> {
+        self.leadership()?.part.group.confirm().await.ok()?;
+        Some(self.rows.with(|rows| (rows.group(), rows.revision())))
     }
 }

@@ -23,6 +23,9 @@ pub(super) const IS_COMPLETE: Call<(), bool> = Call::new(CallKind::IsComplete);
 pub(super) const COMPARE: Call<LastChanges, bool> = Call::new(CallKind::Compare);
 pub(super) const COMMIT: Call<Change, CommitAnswer> = Call::new(CallKind::Commit);
 pub(super) const FOLLOW_ROWS: Call<FollowRequest, News> = Call::new(CallKind::FollowRows);
+/// The group and its revision. `None`: no majority has confirmed that the receiver leads.
+pub(super) const LAST_REVISION: Call<(), Option<(GroupKey, u64)>> =
+    Call::new(CallKind::LastRevision);
 
 /// A request of the consensus engine.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -12,7 +12,7 @@ use super::{
     control_state::ControlState,
     messages::{
         COMMIT, COMPARE, DESCRIBE, ENGINE, EngineRequest, FOLLOW_ROWS, FollowRequest, GROUP_VIEW,
-        GroupView, INVITE, IS_COMPLETE, Known, Leadership,
+        GroupView, INVITE, IS_COMPLETE, Known, LAST_REVISION, Leadership,
     },
     role::Role,
     voter_row::VoterRow,
@@ -69,6 +69,7 @@ impl ControlState {
                 let FollowRequest { position, leader } = FOLLOW_ROWS.request(bytes)?;
                 FOLLOW_ROWS.answer(self.news_after(&position, leader).await?)
             }
+            CallKind::LastRevision => LAST_REVISION.answer(self.confirmed_revision().await),
             _ => return Err(NOT_SERVED.to_owned()),
         })
     }

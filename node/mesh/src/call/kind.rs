@@ -96,6 +96,8 @@ kinds! {
     RecoverAccess = 24, ROW, SMALL;
     /// Lets the leader note in the access state that an agent is being deleted.
     RetireAgent = 25, SMALL, SMALL;
+    /// Returns the revision of the control group, once a majority has confirmed that the member leads.
+    LastRevision = 26, SMALL, SMALL;
 }
 
 impl CallKind {

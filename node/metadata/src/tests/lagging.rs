@@ -2,7 +2,7 @@
 
 use std::future::ready;
 
-use super::{Cluster, eventually, three, until_leader, until_text, write};
+use super::{Cluster, eventually, text, three, until_leader, until_text, write};
 use crate::voter_file::VoterFile;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -68,6 +68,29 @@ async fn group_is_not_complete_until_a_restarted_voter_takes_part() {
         eventually("the group is complete again", || node.is_complete()).await;
     }
     for node in [a, b, c] {
+        node.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rows_count_as_current_only_if_a_majority_confirms_the_leader() {
+    let cluster = Cluster::new(3);
+    let nodes = three(&cluster).await;
+    let all: Vec<_> = nodes.iter().collect();
+    let leader = until_leader(&all).await;
+    leader.commit(write("access", b"latest")).await.unwrap();
+    for node in &nodes {
+        eventually("the node confirms its rows", || node.refresh()).await;
+        assert_eq!(text(node, "access").as_deref(), Some("latest"));
+    }
+
+    // The leader keeps its role until its lease ends.
+    let leader = until_leader(&all).await;
+    cluster.cut(&leader.parts.name, true);
+    let (is_current, answer) = tokio::join!(leader.refresh(), leader.confirmed_revision());
+    assert!(!is_current);
+    assert_eq!(answer, None);
+    for node in nodes {
         node.stop().await;
     }
 }
