@@ -262,3 +262,44 @@ impl Group<'_> {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::{ARRIVALS_MAX, Arrival, encode};
+    use crate::{
+        ledger::new_message,
+        tests::{agent, at, database, message},
+    };
+
+    #[test]
+    fn fingerprint_of_an_earlier_release_counts_until_its_place_is_used_again() {
+        let of = |number| {
+            let (envelope, node) = (message(number), "node-1".parse().unwrap());
+            let arrival = Arrival::of(&node, &envelope, None);
+            (new_message(agent(0), &envelope).unwrap(), arrival)
+        };
+        let (first, arrival) = of(0);
+        let name = format!("arrived/node-1/{}", arrival.fingerprint);
+        // As 0.1 and 0.2 have written it.
+        for row in [encode(&7_u64), encode(&(7_u64, first.agent))] {
+            let rows = [
+                (name.as_str(), row),
+                ("arrived/node-1/#0", encode(&arrival.fingerprint)),
+                ("arrived/node-1", encode(&ARRIVALS_MAX)),
+            ];
+            let mut open = database();
+            at(&mut open, 1_000, |group| {
+                for (name, row) in rows {
+                    group.put_meta(name, &row.unwrap()).unwrap();
+                }
+            });
+            at(&mut open, 1_000, |group| {
+                let repeated = group.accept_arrival(&first, &arrival).unwrap();
+                assert_eq!((repeated.duplicate, repeated.sequence), (true, 7));
+                let (next, arrival) = of(1);
+                assert!(!group.accept_arrival(&next, &arrival).unwrap().duplicate);
+                assert!(group.meta.get(&name).unwrap().is_none());
+            });
+        }
+    }
+}
