@@ -244,6 +244,30 @@ async fn run_of_an_entity_continues_in_the_worker_of_another_node() -> Result<()
     Ok(())
 }
 
+#[test]
+fn request_for_a_run_is_answered_by_the_successor_of_its_killed_node() -> Result<()> {
+    let home = Home::new(binary())?;
+    let mut nodes = Vec::from_iter(three_nodes(&home)?);
+    let run = succeed(
+        &home,
+        "caxton agent deploy demo:script >&2 && caxton cluster status --wait healthy >&2 &&
+        caxton message send --to script --content 'promise paid' --jq .message",
+    )?;
+    let run = run.trim();
+    succeed(&home, &format!("caxton run wait {run} --until waiting"))?;
+    let (killed, other) = match succeed(&home, "caxton agent show script --jq .node")?.trim() {
+        "node-1" => (0, "node-2"),
+        "node-2" => (1, "dev"),
+        _ => (2, "dev"),
+    };
+    nodes.remove(killed).kill()?;
+    // The connection to that node still looks open.
+    let read = format!("caxton --context {other} api GET /api/v1/runs/{run} --jq .state");
+    let state = succeed(&home, &read)?;
+    assert!(["waiting", "running"].contains(&state.trim()), "{state}");
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_run_is_a_dead_letter_whose_replay_repeats_only_its_last_failure() -> Result<()> {
     let site = site("").await?;

@@ -14,7 +14,11 @@ use axum::{
 };
 use caxton_api::codes;
 use caxton_environment::Environment;
-use caxton_mesh::{CallError, Mesh, PeerName, call::CallStream, membership::State};
+use caxton_mesh::{
+    CallError, Mesh, PeerName,
+    call::CallStream,
+    membership::{State, View},
+};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     time::{Instant, sleep, timeout},
@@ -228,9 +232,15 @@ impl Peers {
 
     /// Whether the cluster regards a member as down.
     fn is_down(&self, member: &PeerName) -> bool {
-        let view = self.mesh.view().borrow().clone();
-        let member = view.member(member);
-        member.is_some_and(|member| member.state == State::Down)
+        is_down(&self.mesh.view().borrow(), member)
+    }
+
+    /// Ends a request that only reads when its member goes down. The connection to a killed node looks open for ten seconds, and
+    /// another node can answer long before that.
+    async fn until_down(&self, member: &PeerName) -> Option<SendError> {
+        let mut view = self.mesh.view();
+        view.wait_for(|view| is_down(view, member)).await.ok()?;
+        Some(SendError::Unreachable(Arc::clone(member)))
     }
 
     /// Sends a request, and returns the response. Its body may still be on its way.
@@ -248,7 +258,11 @@ impl Peers {
     ) -> Result<Response, SendError> {
         let deadline = Instant::now() + INVITATION;
         loop {
-            let sent = self.send_once(member, request, body).await;
+            let sent = tokio::select! {
+                biased;
+                sent = self.send_once(member, request, body) => sent,
+                Some(error) = self.until_down(member), if request.method == "GET" => Err(error),
+            };
             // A list must stay quick while a control node is down, so only a new node lets it wait.
             let may_wait = !request.is_for_all || self.locations.is_new();
             let is_early = matches!(sent, Err(SendError::NotTrusted(_)))
@@ -307,6 +321,11 @@ impl Peers {
             Reply::Continue => Err(failed(CallError::Malformed)),
         }
     }
+}
+
+fn is_down(view: &View, member: &PeerName) -> bool {
+    let member = view.member(member);
+    member.is_some_and(|member| member.state == State::Down)
 }
 
 fn response(status: u16, headers: Headers, body: Body) -> Response {
