@@ -1,4 +1,4 @@
-//! The main job, counting words, on real input as an operator runs it: the counts equal those of the shell.
+//! The demos as an operator runs them: the refund is made once, and the word counts equal those of the shell.
 
 use anyhow::Result;
 use caxton_cluster_tests::Home;
@@ -192,5 +192,37 @@ fn demo_counts_correctly_while_a_node_is_killed() -> Result<()> {
         .expect(0)?;
     assert!(demo.stderr.contains("kill -9 node-3"), "{}", demo.stderr);
     assert_eq!(demo.stdout, shell_counts(Path::new(license))?);
+    Ok(())
+}
+
+#[test]
+fn demo_refunds_once_while_its_node_is_killed() -> Result<()> {
+    let home = Home::new(binary())?;
+    let demo = home.run(["demo", "-o", "json"])?.expect(0)?;
+    let outcome: serde_json::Value = serde_json::from_slice(&demo.stdout)?;
+    let field = |pointer| outcome.pointer(pointer).cloned().unwrap_or_default();
+    assert_eq!(field("/refunds"), 1);
+    assert_eq!(
+        field("/answer"),
+        "I am sorry about your kettle. The shop has refunded 250 for order 1042."
+    );
+
+    // The receipt is valid without the demo, and comes from a node that has survived.
+    let file = home.path().join("receipt.json");
+    fs::write(&file, field("/receipt").to_string())?;
+    let verify = ["run", "verify", &file.to_string_lossy(), "-o", "json"];
+    let report: serde_json::Value = serde_json::from_slice(&home.run(verify)?.expect(0)?.stdout)?;
+    let reported = |pointer| report.pointer(pointer).cloned().unwrap_or_default();
+    assert_eq!(reported("/recorded_at_export"), false);
+    assert_eq!(
+        reported("/statement/approvals/0/decisions/0/by"),
+        "operator:admin"
+    );
+    let (log, killed) = (reported("/log"), field("/killed"));
+    let names = log.as_str().zip(killed.as_str());
+    assert!(
+        names.is_some_and(|(log, killed)| log.contains("node-") && !log.contains(killed)),
+        "{names:?}"
+    );
     Ok(())
 }

@@ -149,7 +149,7 @@ pub enum DevCommand {
         /// Number of nodes, 1 to 20
         #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=20))]
         nodes: u16,
-        /// Run the sample agents of `caxton demo` on the cluster
+        /// Run the word counters of `caxton demo FILE` on the cluster
         #[arg(long)]
         demo: bool,
     },

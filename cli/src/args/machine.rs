@@ -158,17 +158,18 @@ pub struct Api {
 /// `caxton demo`.
 #[derive(Args, Debug)]
 #[command(
-    after_help = "Starts a temporary node on a free port, deploys a dispatcher and word counters written in Rust, C, JavaScript and \
-Python, has them count the words of a text, and stops the node."
+    after_help = "Without arguments, it starts three temporary nodes. An agent talks to a stand-in for a model, has its refund held and \
+approved, loses its node, and refunds once. Then its receipt is verified.\n\n\
+With FILE, --nodes or --keep, it counts words instead: a dispatcher sends the text to counters in Rust, C, JavaScript and Python."
 )]
 pub struct Demo {
-    /// Text file to count, or - for standard input; a built-in text if absent
+    /// Text file whose words are counted, or - for standard input
     #[arg(value_hint = clap::ValueHint::FilePath)]
     pub file: Option<PathBuf>,
-    /// With 3: start a cluster, and kill one of its nodes while the agents count
-    #[arg(long, value_name = "N", default_value = "1", value_parser = ["1", "3"], conflicts_with = "keep")]
-    pub nodes: String,
-    /// Leave the node running
+    /// Count words on this many nodes, of a built-in text without FILE; with 3, one node is killed meanwhile
+    #[arg(long, value_name = "N", value_parser = ["1", "3"], conflicts_with = "keep")]
+    pub nodes: Option<String>,
+    /// Count words, and leave the node running
     #[arg(long)]
     pub keep: bool,
 }

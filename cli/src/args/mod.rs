@@ -89,7 +89,7 @@ pub use tools::{Bundle, DebugCommand, McpCommand, ServeMcp, SortBy, Top};
 pub(crate) use tree::read;
 pub use tree::{common_options, invocation, parse, tree};
 
-/// Secure messaging for agents on machines you own.
+/// Run agents that you cannot fully trust, on your own machines.
 #[derive(Parser, Debug)]
 #[command(
     name = "caxton",
@@ -277,7 +277,7 @@ pub enum Command {
     Config(ConfigCommand),
     /// Call the REST API with the context's credentials
     Api(Api),
-    /// Run a demo: agents count the words of a text, on one node or while a node is killed
+    /// Run a demo on temporary nodes: a refund with an approval and a crash, or a word count
     Demo(Demo),
     /// Benchmark a node, next to the limits of this machine
     Bench(Bench),

@@ -1,7 +1,10 @@
-//! `caxton demo`: an end-to-end run on a temporary node. A dispatcher sends a text to word counters in four languages; the
-//! counts go to standard output and the trace to standard error.
+//! `caxton demo`: selects a demo, and has the word count on one temporary node. A dispatcher sends a text to counters in four
+//! languages; the counts go to standard output and the trace to standard error.
 
+mod cluster;
 mod failover;
+mod refund;
+mod stand_ins;
 
 use std::{
     path::{Path, PathBuf},
@@ -45,8 +48,11 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 const CONTEXT: &str = "demo";
 
 pub(super) async fn run(app: &App, args: Demo) -> Result<Exit, CliError> {
+    if args.file.is_none() && args.nodes.is_none() && !args.keep {
+        return refund::run(app).await;
+    }
     let text = read(app, args.file.as_deref())?;
-    if args.nodes != "1" {
+    if args.nodes.as_deref() == Some("3") {
         return failover::run(app, &text).await;
     }
     let progress = app.terminal.progress();

@@ -21,7 +21,7 @@ use crate::{
 const WELCOME: &str = concat!(
     "caxton ",
     env!("CARGO_PKG_VERSION"),
-    ": secure messaging for agents on machines you own\n",
+    ": run agents that you cannot fully trust, on your own machines\n",
     "  Run a demo           caxton demo\n",
     "  Start a node         caxton node start\n",
     "  Deploy an agent      caxton agent deploy demo:ping\n",

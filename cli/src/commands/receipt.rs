@@ -52,15 +52,19 @@ async fn earlier_proof(client: &Client, receipt: &RunReceipt) -> Option<Statemen
         .pop()
 }
 
-pub(super) async fn export(app: &App, run: &str, out: Option<&Path>) -> Result<Exit, CliError> {
+pub(super) async fn fetch(client: &Client, run: &str) -> Result<RunReceipt, CliError> {
     let request = Request::get(paths::fill(paths::RUN_RECEIPT, &[run]));
-    let client = app.client()?;
     let mut receipt: RunReceipt = client.call(request).await?;
     if receipt.recorded_at_export
-        && let Some(proof) = earlier_proof(&client, &receipt).await
+        && let Some(proof) = earlier_proof(client, &receipt).await
     {
         (receipt.proof, receipt.recorded_at_export) = (proof, false);
     }
+    Ok(receipt)
+}
+
+pub(super) async fn export(app: &App, run: &str, out: Option<&Path>) -> Result<Exit, CliError> {
+    let receipt = fetch(&app.client()?, run).await?;
     let text = format!("{:#}\n", json!(receipt));
     let shown = match out {
         Some(path) => {
@@ -110,14 +114,14 @@ pub(super) fn verify(app: &App, file: &Path, key_file: Option<&Path>) -> Result<
 
 /// A statement whose hash is in a log that `key` has signed.
 #[derive(Debug)]
-struct Verified {
+pub(super) struct Verified {
     statement: Value,
     event: Event,
     key: VerifierKey,
 }
 
 impl Verified {
-    fn summary(&self) -> String {
+    pub(super) fn summary(&self) -> String {
         let text = |field: &str| {
             sanitize(
                 self.statement
@@ -148,7 +152,10 @@ impl Verified {
 }
 
 /// Follows the receipt from its key to its statement. The error names the first broken link.
-fn check(receipt: &RunReceipt, pinned: Option<&[VerifierKey]>) -> Result<Verified, String> {
+pub(super) fn check(
+    receipt: &RunReceipt,
+    pinned: Option<&[VerifierKey]>,
+) -> Result<Verified, String> {
     let proof = &receipt.proof;
     let key = proof
         .key

@@ -192,7 +192,7 @@ const fn is_withheld(result: &Message) -> bool {
 }
 
 /// Asks for a run until it has the state, also during a failover or a restart.
-async fn wait(
+pub(super) async fn wait(
     client: &Client,
     id: &str,
     limit: Option<Duration>,

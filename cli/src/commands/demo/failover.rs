@@ -1,4 +1,4 @@
-//! `caxton demo --nodes 3`: agents on three nodes count the parts of a text, and one node is killed while they work.
+//! `caxton demo --nodes 3 FILE`: agents on three nodes count the parts of a text, and one node is killed while they work.
 
 use std::{
     collections::BTreeMap,
@@ -8,17 +8,17 @@ use std::{
 
 use caxton_api::{
     paths,
-    types::{Agent, ClusterStatus, SendMessage, Sent},
+    types::{Agent, SendMessage, Sent},
 };
-use futures_util::{StreamExt as _, TryStreamExt as _, future::try_join_all, stream};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use reqwest::Method;
 use serde_json::json;
 use tokio::{sync::Notify, time::Instant};
 
-use super::{ANSWER_TIMEOUT, deploy};
+use super::{ANSWER_TIMEOUT, cluster, deploy};
 use crate::{
     client::{Client, Request},
-    commands::{App, child::Node},
+    commands::App,
     context::DEFAULT_TENANT,
     error::CliError,
     exit::Exit,
@@ -26,8 +26,6 @@ use crate::{
     render::shapes,
     values::{micros, millis},
 };
-
-const CONTEXTS: [&str; 3] = ["demo-1", "demo-2", "demo-3"];
 
 /// The programs of the counters. Three nodes on one machine would compile those with an interpreter for half a minute.
 const COUNTERS: [&str; 3] = ["counter-rust", "counter-c", "counter-rust"];
@@ -38,9 +36,6 @@ const PART_BYTES_MAX: usize = 128 << 10;
 
 /// Requests in progress: some of them are lost with the node, and repeated by the cluster.
 const AT_ONCE: usize = 9;
-
-/// How long the new cluster may take to become healthy.
-const HEALTHY_WITHIN: Duration = Duration::from_secs(60);
 
 /// Parts of about this size that end with white space, so that no word is cut.
 fn split(text: &str) -> Vec<&str> {
@@ -78,25 +73,6 @@ fn merge(answers: &[String]) -> String {
         .collect()
 }
 
-async fn until_healthy(client: &Client) -> Result<(), CliError> {
-    let deadline = Instant::now() + HEALTHY_WITHIN;
-    loop {
-        let status: ClusterStatus = client.call(Request::get(paths::CLUSTER)).await?;
-        if status.state == "healthy" && status.survives == Some(1) {
-            return Ok(());
-        }
-        if Instant::now() > deadline {
-            let error = CliError::new(
-                &explain::NO_ANSWER,
-                Exit::TimedOut,
-                "the temporary cluster did not become healthy",
-            );
-            return Err(error.why(crate::commands::cluster::cause(&status).0));
-        }
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
-}
-
 /// Has a counter count a part, by a durable request. Returns the counts, and how long they took.
 async fn count(client: &Client, number: usize, part: &str) -> Result<(String, Duration), CliError> {
     let message = SendMessage {
@@ -130,21 +106,8 @@ async fn count(client: &Client, number: usize, part: &str) -> Result<(String, Du
 
 pub(super) async fn run(app: &App, text: &str) -> Result<Exit, CliError> {
     let progress = app.terminal.progress();
-    progress.step("  starting three temporary nodes …");
-    let mut nodes = Node::start_cluster(&CONTEXTS).await?;
-    let clients = nodes
-        .iter()
-        .map(Node::client)
-        .collect::<Result<Vec<_>, _>>()?;
-    let ([client, _, last], Some(victim)) = (clients.as_slice(), nodes.pop()) else {
-        return Err(CliError::new(
-            &explain::NODE_START,
-            Exit::Failed,
-            "the temporary cluster did not start",
-        ));
-    };
-    until_healthy(client).await?;
-    progress.done("✓ three nodes, which survive the loss of any one");
+    let [first, second, victim] = cluster::start(&progress, &[]).await?;
+    let client = &first.client;
     for (number, program) in (1..).zip(COUNTERS) {
         let Agent { name, node, .. } = deploy(client, program, &format!("counter-{number}"), true)
             .await?
@@ -153,11 +116,8 @@ pub(super) async fn run(app: &App, text: &str) -> Result<Exit, CliError> {
             "✓ {name} (demo:{program}) runs on {node}, with copies on the others"
         ));
     }
-    until_healthy(client).await?;
-    let killed = last
-        .call::<ClusterStatus>(Request::get(paths::CLUSTER))
-        .await?
-        .node;
+    cluster::until_healthy(client).await?;
+    let killed = victim.name;
 
     let (parts, done, third) = (split(text), AtomicUsize::new(0), Notify::new());
     let counting = stream::iter(parts.iter().enumerate()).map(async |(number, part)| {
@@ -172,7 +132,7 @@ pub(super) async fn run(app: &App, text: &str) -> Result<Exit, CliError> {
             third.notified().await;
         }
         let done = done.load(Ordering::Relaxed);
-        victim.kill().await?;
+        victim.node.kill().await?;
         progress.done(&format!(
             "✗ kill -9 {killed}, after {done} of {} parts",
             parts.len()
@@ -197,7 +157,7 @@ pub(super) async fn run(app: &App, text: &str) -> Result<Exit, CliError> {
     ));
     progress.done(&format!("✓ now {}", places.join(", ")));
     drop(progress);
-    try_join_all(nodes.into_iter().map(Node::stop)).await?;
+    cluster::stop([first, second]).await?;
 
     let counts = merge(&answers);
     if app.terminal.format.is_human() {
@@ -205,9 +165,7 @@ pub(super) async fn run(app: &App, text: &str) -> Result<Exit, CliError> {
     } else {
         app.terminal.item(&shapes::OUTCOME, &json!({ "outcome": "counted", "killed": killed, "parts": parts.len(), "counts": counts }))?;
     }
-    app.terminal.hint(
-        "✓ nodes stopped, their data deleted\n  next  caxton dev up · caxton agent new my-agent",
-    );
+    cluster::hint_next(app);
     Ok(Exit::Ok)
 }
 
