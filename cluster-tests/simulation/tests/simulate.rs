@@ -127,6 +127,11 @@ fn node_that_has_missed_an_unpin_makes_no_dead_letters_of_the_messages_of_that_a
 }
 
 #[test]
+fn message_for_an_agent_whose_unpin_is_refused_reaches_that_agent() {
+    simulate("--scenario=refused_unpin --seeds=2");
+}
+
+#[test]
 fn agent_runs_after_two_moves_that_begin_at_once() {
     simulate("--scenario=rival_moves --seeds=2");
 }

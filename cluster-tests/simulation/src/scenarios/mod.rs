@@ -51,6 +51,7 @@ scenarios![
     replicas::other_history,
     channels::crowded_channels,
     channels::missed_unpin,
+    channels::refused_unpin,
     restores::backup_of_outboxes,
     restores::outbox_after_restore,
     restores::missed_restore,

@@ -17,7 +17,7 @@ use super::{Target, paced_outbox_for, stored::without_token};
 use crate::{
     envelope::{Envelope, Performative, Step},
     gateway::{
-        AgentPort, BusyWith, FinalAnswer, Gateway, Home, Refusal, RouteRequest,
+        BusyWith, FinalAnswer, Gateway, Home, Refusal, RouteRequest,
         decision::is_early,
         remote::{InboundOrder, denied, in_transit, is_about_issuer},
     },
@@ -321,9 +321,7 @@ impl Gateway {
                 None => return Verdict::Later("the receiver has left its node".to_owned()),
             };
             sending.depth = sending.depth.max(error.depth());
-            // The directory decides whether an agent exists: it may be on its way to that node, or have left it.
-            let is_moving = error.is_unknown_receiver()
-                && (self.target_of(agent)).is_some_and(|now| now != Target::Node(node.clone()));
+            let is_moving = error.is_unknown_receiver() && self.may_be_elsewhere(agent, node);
             let is_replaced = error.is_unknown_issuer() && is_replaceable;
             if is_moving || is_replaced || !error.is_final() {
                 return Verdict::Later(error.to_string());
@@ -332,6 +330,20 @@ impl Gateway {
             Verdict::Never(Refusal::of_remote(error, &receiver, node))
         };
         checked.into_iter().map(verdict).chain(held).collect()
+    }
+
+    /// Whether an agent may exist although `node` does not know it. The directory decides that: the agent may be on its way to that
+    /// node or have left it, or it has stayed pinned to this node after a move that was refused.
+    fn may_be_elsewhere(&self, agent: &Address, node: &Name) -> bool {
+        match self.target_of(agent) {
+            Some(target) => target != Target::Node(node.clone()),
+            None => !self.is_own(node) && self.is_pinned_here(agent),
+        }
+    }
+
+    fn is_pinned_here(&self, agent: &Address) -> bool {
+        let port = self.0.routes.get(agent);
+        port.is_some_and(|port| port.home.partition().is_none())
     }
 
     /// Counts a message of a paced outbox towards the rates of its token, unless this gateway receives and counts it.
@@ -412,9 +424,8 @@ impl Gateway {
     fn with_authority(&self, stored: &Arc<Envelope>, to: &Name) -> Result<RemoteMessage, Refusal> {
         let sender = stored.sender.as_agent();
         let is_namesake = |sender: &Address| {
-            let is_pinned = |port: Arc<AgentPort>| port.home.partition().is_none();
             !self.is_own(to)
-                && self.0.routes.get(sender).is_some_and(is_pinned)
+                && self.is_pinned_here(sender)
                 && matches!(self.target_of(sender), Some(Target::Node(_)))
         };
         let absent = sender.filter(|sender| self.0.routes.get(sender).is_none());
