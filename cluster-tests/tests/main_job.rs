@@ -1,9 +1,15 @@
 //! The demos as an operator runs them: the refund is made once, and the word counts equal those of the shell.
 
-use anyhow::Result;
-use caxton_cluster_tests::Home;
+use anyhow::{Context as _, Result};
+use caxton_cluster_tests::{Home, polls};
 use caxton_testing::rounds::few_or_all;
-use std::{fs, path::Path, process::Command};
+use rustix::process::{Pid, Signal, kill_process};
+use std::{
+    fs,
+    io::{BufRead as _, BufReader},
+    path::Path,
+    process::{Command, Stdio},
+};
 
 use crate::binary;
 
@@ -224,5 +230,40 @@ fn demo_refunds_once_while_its_node_is_killed() -> Result<()> {
         names.is_some_and(|(log, killed)| log.contains("node-") && !log.contains(killed)),
         "{names:?}"
     );
+    Ok(())
+}
+
+#[test]
+fn interrupted_demo_leaves_no_node_and_no_file_even_if_a_node_hangs() -> Result<()> {
+    let (home, temporary) = (Home::new(binary())?, tempfile::tempdir()?);
+    let mut demo = home.command(["demo"]);
+    demo.env("TMPDIR", temporary.path()).stderr(Stdio::piped());
+    let mut demo = demo.spawn()?;
+    let mut lines = BufReader::new(demo.stderr.take().context("no pipe")?).lines();
+    let started = lines.find(|line| line.as_ref().is_ok_and(|line| line.starts_with("✓ three")));
+    assert!(started.is_some());
+    let mut nodes = Vec::new();
+    for thread in fs::read_dir(format!("/proc/{}/task", demo.id()))? {
+        let children = fs::read_to_string(thread?.path().join("children")).unwrap_or_default();
+        let ids = children.split_whitespace().flat_map(str::parse);
+        nodes.extend(ids.filter_map(Pid::from_raw));
+    }
+    assert_eq!(nodes.len(), 3);
+    kill_process(*nodes.first().context("no node")?, Signal::STOP)?;
+    kill_process(Pid::from_child(&demo), Signal::INT)?;
+
+    let status = polls().find_map(|()| demo.try_wait().ok().flatten());
+    if status.is_none() {
+        for node in &nodes {
+            let _ended = kill_process(*node, Signal::KILL);
+        }
+    }
+    assert_eq!(status.and_then(|status| status.code()), Some(130));
+    for node in nodes {
+        // A process that has ended has no command line, also before its new parent has reaped it.
+        let command = fs::read(format!("/proc/{}/cmdline", node.as_raw_pid()));
+        assert_eq!(command.unwrap_or_default(), b"");
+    }
+    assert_eq!(fs::read_dir(temporary.path())?.count(), 0);
     Ok(())
 }

@@ -285,13 +285,13 @@ impl Node {
 }
 
 impl Drop for Node {
-    /// Stops the node of an interrupted command, and waits until it has exited, because its home folder is removed after
-    /// that.
+    /// Kills the node of an interrupted command, and waits until it has exited, because its home folder is removed after
+    /// that. Draining would take seconds, in which a second Ctrl-C would leave the other nodes running.
     fn drop(&mut self) {
         if self.ended {
             return;
         }
-        self.terminate();
+        let _gone = self.child.start_kill();
         if let Some(pid) = self.pid() {
             // Waits without reaping, because the runtime does that.
             let _ended = waitid(

@@ -138,7 +138,7 @@ impl Verified {
                 .map_or(0, Vec::len)
         };
         format!(
-            "run        {}\nagent      {}\nprogram    {}\nstate      {}\nsteps      {}\napprovals  {}\n✓ {} recorded this statement at {}\n",
+            "run        {}\nagent      {}\nprogram    {}\nstate      {}\nsteps      {}\napprovals  {}\n✓ the audit log {} recorded this statement at {}\n",
             text("run"),
             text("agent"),
             text("program"),

@@ -55,7 +55,7 @@ pub(super) async fn run(app: &App) -> Result<Exit, CliError> {
     victim.node.kill().await?;
     let killed_at = Instant::now();
     progress.done(&format!(
-        "✗ kill -9 {}, while the model writes its answer",
+        "! the demo kills {} with kill -9, while the model writes its answer",
         victim.name
     ));
     progress.step("  waiting for another node …");
@@ -92,7 +92,7 @@ pub(super) async fn run(app: &App) -> Result<Exit, CliError> {
     });
     app.terminal.item_as(&shapes::OUTCOME, &outcome, |_| {
         format!(
-            "\nanswer     {answer}\nrefunds    {}\n\nThe run's receipt, verified offline with the public keys of the nodes:\n{}",
+            "answer     {answer}\nrefunds    {}\n\nThe run's receipt, verified offline with the public keys of the nodes:\n{}",
             script.refunds(),
             verified.summary()
         )
@@ -164,7 +164,7 @@ async fn set_up(
     let deployed = deployer::deploy(client, &address, &deployment, None, None).await?;
     cluster::until_healthy(client).await?;
     progress.done(&format!(
-        "✓ the agent `{AGENT}` runs on {}; it may call those two, and never sees their API key",
+        "✓ the agent `{AGENT}` runs on {}; it may call only the model and the shop",
         deployed.agent.node
     ));
     Ok(deployed.agent)
