@@ -127,7 +127,7 @@ fn node_that_has_missed_an_unpin_makes_no_dead_letters_of_the_messages_of_that_a
 }
 
 #[test]
-fn message_for_an_agent_whose_unpin_is_refused_reaches_that_agent() {
+fn messages_for_an_agent_whose_unpin_is_refused_reach_that_agent_in_order() {
     simulate("--scenario=refused_unpin --seeds=2");
 }
 

@@ -184,11 +184,17 @@ impl Gateway {
                 is_here: matches!(route, Route::Local(_)),
             });
         }
+        let needs_no_channel = || match &envelope.sender {
+            Principal::Agent(sender) => sender == receiver,
+            // The outbox has taken its messages for a pinned agent during an unpin, which was then refused.
+            Principal::Operator(_) => {
+                from.partition().is_some() || !from.has_unsent(receiver, envelope.conversation)
+            }
+            Principal::Node => true,
+        };
         if let Route::Local(port) = &route
             && Arc::ptr_eq(from, &port.home)
-            && (is_reply
-                || envelope.sender.as_agent().is_none_or(|one| one == receiver)
-                || self.takes_directly(from, port, receiver))
+            && (is_reply || needs_no_channel() || self.takes_directly(from, port, receiver))
         {
             return Ok(route);
         }

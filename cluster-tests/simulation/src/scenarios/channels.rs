@@ -62,7 +62,7 @@ pub(super) async fn missed_unpin(_: Settings) -> Result<usize, Violation> {
     check::finish(None).await
 }
 
-/// An unpin is refused while a message for that agent is on its way to the partition that was to receive the agent.
+/// An unpin is refused while messages for that agent are on their way to the partition that was to receive the agent.
 pub(super) async fn refused_unpin(_: Settings) -> Result<usize, Violation> {
     let cut_off = begin_with_fourth().await?;
     // The unpin waits ten seconds for the agent's messages to that node.
@@ -71,8 +71,12 @@ pub(super) async fn refused_unpin(_: Settings) -> Result<usize, Violation> {
     let unpin = tokio::spawn(operator::unpin());
     sleep(Duration::from_millis(9_700)).await;
     network::change(|faults| faults.delay_ms_max = 400);
-    let id = task::plain(address(PINNED), Origin::Client(0, Manner::Inform));
-    client::send(id, PINNED_NODE).await;
+    // Those that come after the refusal must not overtake the earlier ones.
+    for _ in 0..20 {
+        let id = task::plain(address(PINNED), Origin::Client(0, Manner::Inform));
+        client::send(id, PINNED_NODE).await;
+        sleep(Duration::from_millis(40)).await;
+    }
     let unpinned = format!("{:?}", unpin.await);
     let is_refused = unpinned.contains("still wait in an outbox");
     expect(is_refused, format!("a refusal, not {unpinned}"))?;
