@@ -12,12 +12,10 @@
 use std::{
     fmt,
     sync::{Arc, OnceLock},
-    time::Duration,
+    time::{Duration, UNIX_EPOCH},
 };
 
-use caxton_actors::{
-    auth::PublishedTrust, policy::PolicyMessage, supervision::BoundedRef, tree::Tree,
-};
+use caxton_actors::{auth::PublishedTrust, policy::PolicyMessage, supervision::BoundedRef};
 use caxton_capabilities::{ContactDeadline, Name, Trust};
 use caxton_environment::Environment;
 use futures_util::stream::BoxStream;
@@ -104,7 +102,18 @@ impl AccessService {
         Arc::clone(&self.in_force.borrow())
     }
 
-    /// Notifies when they change.
+    /// Whether this node has received the access state, and decides by it. Until then it permits nothing.
+    ///
+    /// Keys are in force a moment before the policy actor has published their policies. A request in between would be
+    /// authenticated, and then denied.
+    pub fn is_known(&self) -> bool {
+        let is_known = |trust: &Trust| trust.fresh_until() != Some(UNIX_EPOCH);
+        let published = self.policy_actor.get();
+        is_known(&self.in_force.borrow().trust)
+            && published.is_none_or(|(_actor, trust)| is_known(&trust.now()))
+    }
+
+    /// Notifies when the rows, policies and keys in force change.
     pub fn changes(&self) -> watch::Receiver<Arc<InForce>> {
         self.in_force.subscribe()
     }
@@ -143,8 +152,8 @@ impl AccessService {
     }
 
     /// Connects the actors that decide: from now on changes take effect there.
-    pub fn attach(&self, tree: &Tree) {
-        let _once = (self.policy_actor).set((tree.policy.clone(), tree.trust.clone()));
+    pub fn attach(&self, policy: BoundedRef<PolicyMessage>, trust: PublishedTrust) {
+        let _once = self.policy_actor.set((policy, trust));
     }
 
     /// Returns when this node decides by `next`.

@@ -84,7 +84,7 @@ pub trait TokenTrust: Send + Sync + 'static {
 
 impl TokenTrust for AccessService {
     fn attach(&self, tree: &Tree) {
-        self.attach(tree);
+        self.attach(tree.policy.clone(), tree.trust.clone());
     }
 
     fn trust(&self, issuers: Issuers) -> BoxFuture<'_, Result<(), String>> {

@@ -116,7 +116,7 @@ fn is_public(request: &Request) -> bool {
 
 /// Refuses a request, as one that can be repeated, until this node knows the access state.
 pub(crate) fn require_access_state(context: &HandlerContext) -> Result<(), Failure> {
-    if context.in_force().is_known() {
+    if context.knows_access() {
         return Ok(());
     }
     let detail = "this node has not received the operators, keys and policies of its cluster yet";

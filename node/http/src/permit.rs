@@ -388,6 +388,11 @@ impl HandlerContext {
         self.app.access.in_force()
     }
 
+    /// Whether this node has received the access state, and decides by it.
+    pub(super) fn knows_access(&self) -> bool {
+        self.app.access.is_known()
+    }
+
     /// The access state in force.
     pub(super) fn access(&self) -> Arc<Access> {
         Arc::clone(&self.app.access.in_force().access)

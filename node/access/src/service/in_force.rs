@@ -34,11 +34,6 @@ impl InForce {
         &self.trust
     }
 
-    /// Whether this node has received the access state. Until then it permits nothing.
-    pub fn is_known(&self) -> bool {
-        self.trust.fresh_until() != Some(UNIX_EPOCH)
-    }
-
     /// The state in force on this node until `fresh_until`, with what follows from it.
     pub(super) fn new(
         parts: &AccessParts,

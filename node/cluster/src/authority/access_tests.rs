@@ -1,6 +1,6 @@
 //! A refused change has no effect.
 
-use std::{path::Path, pin::pin, sync::mpsc};
+use std::{path::Path, pin::pin, sync::mpsc, time::UNIX_EPOCH};
 
 use caxton_access::{issuer::TokenIssuer, state::Access};
 use caxton_access::{
@@ -9,8 +9,9 @@ use caxton_access::{
     service::{AccessParts, AccessService, Author, ChangeAccessError},
     state::ChangeRecord,
 };
+use caxton_actors::{auth::TrustPublisher, supervision::BoundedRef};
 use caxton_ca::{Protection, Terms};
-use caxton_capabilities::Name;
+use caxton_capabilities::{Name, Trust};
 use caxton_environment::Environment;
 use futures_util::FutureExt as _;
 
@@ -99,6 +100,20 @@ async fn access_is_changed_without_the_ca() {
     put(&service, "second").await.unwrap();
     assert_eq!(policies(&service), ["first", "second"]);
     assert_eq!(placement.control.get("state").unwrap(), state);
+}
+
+#[tokio::test]
+async fn access_state_is_unknown_until_the_policy_actor_decides_by_it() {
+    let data = tempfile::tempdir().unwrap();
+    let service = service(&founded(data.path()).await, None).await;
+    assert!(service.is_known());
+    let known = service.trust();
+    let (policies, snapshot) = (Arc::clone(known.policies()), Arc::clone(known.snapshot()));
+    let actor = TrustPublisher::new(Trust::new(policies, snapshot, Some(UNIX_EPOCH)));
+    service.attach(BoundedRef::new(1, 1), actor.subscribe());
+    assert!(!service.is_known());
+    actor.publish(known);
+    assert!(service.is_known());
 }
 
 #[tokio::test]
