@@ -112,6 +112,11 @@ fn node_that_has_missed_a_restore_does_not_answer_with_a_reply_from_before_it() 
 }
 
 #[test]
+fn leader_that_is_cut_off_does_not_answer_with_a_reply_from_before_a_restore() {
+    simulate("--scenario=restore_behind_leader --seeds=2");
+}
+
+#[test]
 fn refused_and_repeated_pages_take_effect_once_and_in_order() {
     simulate("--scenario=crowded_channels --seeds=2");
 }

@@ -287,7 +287,11 @@ impl Gateway {
         repeated: &RepeatedRequest,
         receiver: Option<&Principal>,
     ) -> Result<Option<Accepted>, Refusal> {
-        let read = || home.ledger().keyed_request(repeated.request);
+        let read = || match home.ledger().keyed_request(repeated.request)? {
+            // INVARIANT: without a lease another node may lead, and may have restored or replaced the agent, which voids the key.
+            Some(_) if !home.ledger().is_leased() => Err(LedgerError::Deposed),
+            first => Ok(first),
+        };
         let Some(first) = read().map_err(Refusal::NotDurable)? else {
             return Ok(None);
         };

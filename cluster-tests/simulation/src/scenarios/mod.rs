@@ -55,6 +55,7 @@ scenarios![
     restores::backup_of_outboxes,
     restores::outbox_after_restore,
     restores::missed_restore,
+    restores::restore_behind_leader,
     growth::interrupted_move,
     growth::rival_moves,
     growth::growth,

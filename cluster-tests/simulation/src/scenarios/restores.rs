@@ -6,7 +6,7 @@ use caxton_actors::ports::{Desired, PartitionId};
 use caxton_partitions::backup::Archive;
 use tokio::time::sleep;
 
-use super::story::{begin, expect, send_to_all, until_replied};
+use super::story::{begin, expect, layout, send_to_all, until_replied};
 use crate::{
     Settings,
     check::{self, Violation},
@@ -106,6 +106,47 @@ pub(super) async fn missed_restore(settings: Settings) -> Result<usize, Violatio
     let restored_ms = scheduler::now_ms();
     expect(known() == before, format!("{late} has missed the restore"))?;
     client::send(id, late).await;
+
+    check::finish(Some(Rollback {
+        backup_begun_ms,
+        restored_ms,
+    }))
+    .await
+}
+
+/// The leader of the vault's partition is cut off, and still has a reply when the other nodes have removed and restored the vault.
+pub(super) async fn restore_behind_leader(_: Settings) -> Result<usize, Violation> {
+    begin().await?;
+    let (backup_begun_ms, archive) = persist("takes a backup", restore::back_up).await?;
+    // The old leader gives up a few seconds after the cut. A restore ends so soon only if the control group keeps its leader.
+    let control = || async { restore::control_leader() };
+    let control = persist("looks for the control group", control).await?;
+    let layout = layout(control);
+    let mut homes = layout.partitions.keys().filter_map(|partition| {
+        let leader = cluster::leaders(*partition).pop()?;
+        (leader != control).then_some((leader, *partition))
+    });
+    let Some((old, partition)) = homes.next() else {
+        return expect(false, "the leaders are spread".to_owned()).map(|()| 0);
+    };
+    let relocate = || operator::relocate(address(VAULT), partition);
+    persist("moves the vault", relocate).await?;
+    let id = task::plain(address(VAULT), Origin::Client(0, Manner::Request));
+    until_replied(id, old).await?;
+
+    network::cut(old, &cluster::others(old));
+    let has_vault = |node: &NodeId| {
+        let node = cluster::running(*node);
+        node.is_some_and(|node| node.tree.gateway.open_port(&address(VAULT)).is_some())
+    };
+    let successor = || cluster::others(old).into_iter().find(has_vault);
+    cluster::until("another node leads", || successor().is_some()).await?;
+    let remove = || restore::remove_on(successor().unwrap_or(control), Some(partition));
+    persist("removes the vault", remove).await?;
+    restore::restore_vault(&archive).await?;
+    let restored_ms = scheduler::now_ms();
+    expect(has_vault(&old), format!("{old} has not given up yet"))?;
+    client::send(id, old).await;
 
     check::finish(Some(Rollback {
         backup_begun_ms,

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use anyhow::{Context as _, bail, ensure};
-use caxton_actors::registry::RegistryError;
+use caxton_actors::{ports::PartitionId, registry::RegistryError};
 use caxton_metadata::Role;
 use caxton_partitions::backup::{Archive, ArchiveReader, Restored, WithCa};
 use futures_util::TryStreamExt as _;
@@ -48,6 +48,14 @@ pub(crate) async fn back_up() -> anyhow::Result<(u64, Arc<Archive>)> {
 
 async fn remove() -> anyhow::Result<()> {
     let (leader, partition) = locate(address(VAULT)).await?;
+    remove_on(leader, partition).await
+}
+
+/// Removes the vault through the leader of its partition.
+pub(crate) async fn remove_on(
+    leader: NodeId,
+    partition: Option<PartitionId>,
+) -> anyhow::Result<()> {
     command(leader, async move |node| {
         match node.tree.registry.remove(address(VAULT)).await {
             Ok(_) | Err(RegistryError::Unknown(_)) => {}
