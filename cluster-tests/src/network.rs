@@ -143,6 +143,9 @@ impl Network {
                 }
                 NetworkFault::DropAll => writeln!(ingress, "iifname \"eth0\" drop")?,
                 NetworkFault::DropLarger(bytes) => {
+                    // QUIC sends batches of packets (GSO), which a virtual link passes on as one. The rule would drop them all.
+                    let (switch, port) = (&self.switch, format!("p{machine}"));
+                    self.ip(&["-n", switch, "link", "set", &port, "gso_max_segs", "1"])?;
                     writeln!(ingress, "meta l4proto udp meta length > {bytes} drop")?
                 }
                 NetworkFault::Delay(how) => latency = Some(*how),
