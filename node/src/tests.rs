@@ -71,7 +71,8 @@ async fn local_owner_can_observe_and_freeze_while_operators_are_refused() {
     let app = &node.app;
     let snapshot = app.tree.trust.now().snapshot().clone();
     let engine = app.access.in_force().engine.clone();
-    let stale = Trust::new(engine, snapshot, Some(UNIX_EPOCH));
+    let expired = UNIX_EPOCH + Duration::from_hours(1);
+    let stale = Trust::new(engine, snapshot, Some(expired));
     let place = app.tree.policy.admit().await;
     place.send(PolicyMessage::Replace(stale)).unwrap();
     let mut trust = app.tree.trust.clone();
