@@ -507,8 +507,8 @@ compile:
   # CPU time, 1s to 10m; not above wall_max.
   #cpu_max: 45s
 
-  # Wall-clock time, 1s to 1h.
-  #wall_max: 60s
+  # Wall-clock time, 1s to 1h. On a busy node it can be several times the CPU time.
+  #wall_max: 5m
 
   # Address space of the compiling process, 256MiB to 64GiB.
   #address_space_max: 4GiB

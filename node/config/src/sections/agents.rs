@@ -98,8 +98,8 @@ section! {
     pub struct Compile in "compile." {
         /// CPU time of one compilation; never above `wall_max`.
         cpu_max: Duration = "45s", duration(secs(1), mins(10));
-        /// Wall-clock time of one compilation.
-        wall_max: Duration = "60s", duration(secs(1), hours(1));
+        /// Wall-clock time of one compilation. Far above `cpu_max`, because on a busy node the compiler gets only a part of a core.
+        wall_max: Duration = "5m", duration(secs(1), hours(1));
         /// Address space of the compiling process, in bytes.
         address_space_max: u64 = "4GiB", bytes(256 * MIB, 64 * GIB);
         /// Concurrent compilations.

@@ -300,6 +300,12 @@ fn empty_sections_and_values_are_ignored() {
 }
 
 #[test]
+fn by_default_a_sixth_of_a_core_is_enough_for_the_longest_compilation() {
+    let compile = of_file("").unwrap().config.compile;
+    assert!(compile.wall_max >= 6 * compile.cpu_max, "{compile:?}");
+}
+
+#[test]
 fn only_production_nodes_have_rate_limits_by_default() {
     let of = |text: &str| {
         let limits = of_file(text).unwrap().config.api.limits;
