@@ -20,8 +20,8 @@ process.on("exit", () => {
 
 export const locate = createRequire(`${process.env.CONSOLE_TOOLS}/`).resolve;
 export const library = (name) => import(pathToFileURL(locate(name))).then((module) => module.default ?? module);
-// Other checks share the cores while the nodes compile programs. The tests deploy through the API, without signatures.
-const environment = { HOME: home, PATH: "/usr/bin:/bin", CAXTON_COMPILE_WALL_MAX: "5m", CAXTON_SECURITY_REQUIRE_SIGNED_DEPLOYMENT: "false" };
+// The tests deploy through the API, without signatures.
+const environment = { HOME: home, PATH: "/usr/bin:/bin", CAXTON_SECURITY_REQUIRE_SIGNED_DEPLOYMENT: "false" };
 
 // Polls until `condition` returns something true, and returns that.
 export async function until(what, condition, seconds = WAIT_S) {

@@ -118,7 +118,6 @@ impl Home {
     #[must_use]
     pub fn with_slow_compiler(mut self) -> Self {
         self.set("CAXTON_COMPILE_CPU_MAX", "3m");
-        self.set("CAXTON_COMPILE_WALL_MAX", "5m");
         self
     }
 

@@ -49,7 +49,7 @@ function killNodeOf(user) {
 const untilDown = (node) => until(() => caxton("cluster", "members", "--jq", `.items[] | select(.name == "${node}") | .state`) === "down");
 
 async function callWithoutFlags() {
-  const settings = { CAXTON_CONFIG: `${process.cwd()}/node.yaml`, CAXTON_COMPILE_CPU_MAX: "3m", CAXTON_COMPILE_WALL_MAX: "5m" };
+  const settings = { CAXTON_CONFIG: `${process.cwd()}/node.yaml`, CAXTON_COMPILE_CPU_MAX: "3m" };
   execFileSync(binary, ["dev", "up"], { env: { ...env, ...settings }, stdio: "pipe" });
   caxton("cluster", "status", "--wait", "healthy", "--timeout", "5m");
   const before = refunds();

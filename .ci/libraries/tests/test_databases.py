@@ -120,7 +120,7 @@ class Site:
         self.start_servers(stack)
         self.environment = {"HOME": str(folder / "home"), "PATH": "/usr/bin:/bin"}
         (folder / "home").mkdir()
-        settings = {"CAXTON_EGRESS_ALLOW_PRIVATE": "127.0.0.1", "CAXTON_COMPILE_CPU_MAX": "3m", "CAXTON_COMPILE_WALL_MAX": "5m"}
+        settings = {"CAXTON_EGRESS_ALLOW_PRIVATE": "127.0.0.1", "CAXTON_COMPILE_CPU_MAX": "3m"}
         start = [os.environ["TEST_BINARY"], "node", "start", "--listen", "127.0.0.1:0", "--output", "ndjson"]
         node = process(*start, env=self.environment | settings, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
         assert stack.enter_context(node).stdout.readline()

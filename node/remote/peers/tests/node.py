@@ -71,8 +71,7 @@ def running_node(home: Path, **remote: object) -> Iterator[Node]:
     config.write_text(json.dumps({"remote": {"connections_per_s": 1000, **remote}}))
     listeners = [f"--{option}=127.0.0.1:0" for option in ("listen", "mesh-listen", "remote-listen")]
     options = ["--ephemeral", "--write-context=dev", "--output=ndjson", "--log-format=json", f"--config={config}"]
-    # Other checks share the cores while this node compiles a program.
-    environment = {"HOME": str(home), "CAXTON_COMPILE_WALL_MAX": "5m"}
+    environment = {"HOME": str(home)}
     command = [BINARY, "node", "start", *listeners, *options]
     with (
         log.open("w") as errors,
