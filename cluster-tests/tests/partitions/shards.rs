@@ -188,14 +188,17 @@ fn entities_keep_the_placement_of_their_agent_and_spread_when_it_is_unpinned() -
         let mut count = 1;
         until("the shards have spread", async || {
             count += 1;
-            ask_all(
-                &operator,
-                "chat",
-                &format!("ask default/placed/0 say hello\nadd n\nsubscribe round-{count}\nunsubscribe round-{}", count - 1),
-                &format!("hello\n{count}"),
-            )
-            .await?;
-            Ok((partitions_of(&operator, "chat").await?.len() == 3).then_some(()))
+            let has_spread = partitions_of(&operator, "chat").await?.len() == 3;
+            let script = format!(
+                "ask default/placed/0 say hello\nadd n\nsubscribe round-{count}\nunsubscribe round-{}",
+                count - 1
+            );
+            // One after the other: together they would wait for `placed`, and a shard with a long reaction does not move.
+            for id in IDS {
+                let reply = operator.ask(durable(&entity("chat", id), "request", &script));
+                assert_eq!(reply.await?, format!("hello\n{count}"));
+            }
+            Ok(has_spread.then_some(()))
         })
         .await?;
         // Partitions with a constraint have the numbers from 65.
