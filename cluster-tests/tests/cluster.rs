@@ -5,6 +5,7 @@ use std::{fs, path::Path};
 use anyhow::{Context as _, Result, ensure};
 use caxton_cluster_tests::{CommandOutput, Home, NodeProcess, polls};
 use caxton_testing::needs;
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use crate::binary;
@@ -544,6 +545,37 @@ fn dev_up_starts_a_cluster_and_dev_down_stops_it() -> Result<()> {
     home.run(["dev", "down"])?.expect(0)?;
     home.run(["cluster", "status"])?.expect(6)?;
     Ok(())
+}
+
+#[test]
+fn dev_up_starts_a_killed_node_at_its_former_url() -> Result<()> {
+    let mut home = Home::new(binary())?;
+    // Otherwise each start takes another port.
+    home.set("CAXTON_API_LISTEN", "127.0.0.1:0");
+    let read =
+        |name: &str| fs::read_to_string(home.path().join(".local/share/caxton/dev/up").join(name));
+    let url = || -> Result<Value> {
+        Ok(serde_json::from_str::<Value>(&read("node-2.ready")?)?["api_url"].take())
+    };
+    let restart = || {
+        home.run(["dev", "up", "--nodes", "2"])?.expect(0)?;
+        let before = url()?;
+        let noted = read("node-2.pid")?;
+        let id = noted.split(' ').next().context("no process id")?.parse()?;
+        kill_process(Pid::from_raw(id).context("no process")?, Signal::KILL)?;
+        // The command refuses with code 5 until the process has ended.
+        for () in polls() {
+            if home.run(["dev", "up", "--nodes", "2"])?.expect(5).is_err() {
+                break;
+            }
+        }
+        ensure!(read("node-2.pid")? != noted, "the node has not started");
+        ensure!(before.is_string() && url()? == before, "{before}");
+        healthy(&home, "node-2").map(drop)
+    };
+    let result = restart();
+    home.run(["dev", "down"])?.expect(0)?;
+    result
 }
 
 #[test]

@@ -107,11 +107,24 @@ impl Home {
         names
     }
 
-    /// The address at which a node is joined, once it is ready.
-    fn mesh_address(&self, node: &str) -> Option<String> {
+    /// A field of what a node has reported when it was ready. It stays if the node is killed.
+    fn reported(&self, node: &str, field: &str) -> Option<String> {
         let ready: Value =
             serde_json::from_slice(&fs::read(self.file(node, "ready")).ok()?).ok()?;
-        Some(ready.get("mesh_address")?.as_str()?.to_owned())
+        Some(ready.get(field)?.as_str()?.to_owned())
+    }
+
+    /// The address at which a node is joined, once it is ready.
+    fn mesh_address(&self, node: &str) -> Option<String> {
+        self.reported(node, "mesh_address")
+    }
+
+    /// The address at which clients have reached a killed node, unless another process has taken it.
+    fn former_api_address(&self, node: &str) -> Option<String> {
+        let url = self.reported(node, "api_url")?;
+        let address = url.strip_prefix("https://")?;
+        std::net::TcpListener::bind(address).ok()?;
+        Some(address.to_owned())
     }
 
     fn forget(&self, node: &str) {
@@ -140,11 +153,12 @@ fn began_at(pid: i32) -> Option<String> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let (_, fields) = stat.rsplit_once(')')?;
     let mut fields = fields.split_whitespace();
-    // A zombie has exited.
-    if fields.next()? == "Z" {
+    let (state, threads) = (fields.next()?, fields.nth(16)?);
+    // A zombie holds its ports and locks until its last thread has exited.
+    if state == "Z" && threads == "1" {
         return None;
     }
-    fields.nth(18).map(str::to_owned)
+    fields.nth(1).map(str::to_owned)
 }
 
 async fn up(app: &App, home: &Home, count: u16, with_demo: bool) -> Result<Exit, CliError> {
@@ -165,7 +179,10 @@ async fn up(app: &App, home: &Home, count: u16, with_demo: bool) -> Result<Exit,
     for name in names {
         progress.step(&format!("starting {name}"));
         // The first node has founded the cluster, and remembers its members.
-        let started = start(home, &name, seed.as_deref().filter(|_| name != "node-1")).await;
+        let join = seed.as_deref().filter(|_| name != "node-1");
+        // The clients of a running cluster know the URLs of its nodes.
+        let listen = (home.former_api_address(&name)).filter(|_| !running.is_empty());
+        let started = start(home, &name, join, listen.as_deref()).await;
         if started.is_err() && running.is_empty() {
             // A partial cluster is of no use.
             stop_all(home).await?;
@@ -190,7 +207,12 @@ async fn up(app: &App, home: &Home, count: u16, with_demo: bool) -> Result<Exit,
 }
 
 /// Starts one node and waits until it reports that it is ready.
-async fn start(home: &Home, name: &str, seed: Option<&str>) -> Result<(), CliError> {
+async fn start(
+    home: &Home,
+    name: &str,
+    seed: Option<&str>,
+    listen: Option<&str>,
+) -> Result<(), CliError> {
     let wrong = |error: std::io::Error| failed(&format!("{name} cannot be started"), &error);
     let (out, log) = (home.file(name, "ready"), home.file(name, "log"));
     let file = |path: &Path| fs::File::create(path).map_err(wrong);
@@ -205,6 +227,9 @@ async fn start(home: &Home, name: &str, seed: Option<&str>) -> Result<(), CliErr
         .process_group(0);
     if let Some(seed) = seed {
         command.args(["--join", seed]);
+    }
+    if let Some(address) = listen {
+        command.args(["--listen", address]);
     }
     let mut child = command.spawn().map_err(wrong)?;
     let pid = child.id().and_then(|id| i32::try_from(id).ok());
