@@ -561,14 +561,9 @@ fn dev_up_starts_a_killed_node_at_its_former_url() -> Result<()> {
         home.run(["dev", "up", "--nodes", "2"])?.expect(0)?;
         let before = url()?;
         let noted = read("node-2.pid")?;
-        let id = noted.split(' ').next().context("no process id")?.parse()?;
-        kill_process(Pid::from_raw(id).context("no process")?, Signal::KILL)?;
-        // The command refuses with code 5 until the process has ended.
-        for () in polls() {
-            if home.run(["dev", "up", "--nodes", "2"])?.expect(5).is_err() {
-                break;
-            }
-        }
+        let process = Pid::from_raw(noted.trim().parse()?).context("no process")?;
+        kill_process(process, Signal::KILL)?;
+        home.run(["dev", "up", "--nodes", "2"])?.expect(0)?;
         ensure!(read("node-2.pid")? != noted, "the node has not started");
         ensure!(before.is_string() && url()? == before, "{before}");
         healthy(&home, "node-2").map(drop)

@@ -1,6 +1,6 @@
 //! `caxton dev …`: a cluster of development nodes on this machine. Each node is a background process.
 //!
-//! Each node has three files in `caxton/dev/up` of the user's data folder: the process id with its start time, the output,
+//! Each node has four files in `caxton/dev/up` of the user's data folder: the process id, its start time, the output,
 //! and the log. The start time tells whether another process has got the process id since.
 
 use std::{
@@ -89,8 +89,9 @@ impl Home {
             .filter_map(|entry| {
                 let file = entry.file_name();
                 let name = file.to_str()?.strip_suffix(".pid")?.to_owned();
-                let noted = fs::read_to_string(entry.path()).unwrap_or_default();
-                Some((name, running(noted.trim())))
+                let read = |kind| fs::read_to_string(self.file(&name, kind)).unwrap_or_default();
+                let process = running(&(read("pid") + &read("began")));
+                Some((name, process))
             })
             .collect();
         nodes.sort_by_key(|(name, _)| (name.len(), name.clone()));
@@ -135,7 +136,7 @@ impl Home {
             let _gone_already =
                 fs::remove_file(self.data.join(format!("doors/{}.token", address.port())));
         }
-        for kind in ["pid", "ready"] {
+        for kind in ["pid", "began", "ready"] {
             let _gone_already = fs::remove_file(self.file(node, kind));
         }
     }
@@ -143,7 +144,7 @@ impl Home {
 
 /// Parses `PID START-TIME`; `None` if that process is no longer running.
 fn running(noted: &str) -> Option<Pid> {
-    let (pid, began) = noted.split_once(' ')?;
+    let (pid, began) = noted.trim().split_once(char::is_whitespace)?;
     let pid: i32 = pid.parse().ok()?;
     (began_at(pid)? == began).then(|| Pid::from_raw(pid))?
 }
@@ -161,7 +162,17 @@ fn began_at(pid: i32) -> Option<String> {
     fields.nth(1).map(str::to_owned)
 }
 
+/// Whether a process was sent `SIGKILL`. `kill` returns before the process has ended.
+fn is_killed(pid: Pid) -> bool {
+    let status = format!("/proc/{}/status", pid.as_raw_nonzero());
+    let status = fs::read_to_string(status).unwrap_or_default();
+    let pending = status.lines().find_map(|line| line.strip_prefix("ShdPnd:"));
+    let pending = pending.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
+    pending.is_some_and(|mask| mask & (1 << (Signal::KILL.as_raw() - 1)) != 0)
+}
+
 async fn up(app: &App, home: &Home, count: u16, with_demo: bool) -> Result<Exit, CliError> {
+    until_exited(home, is_killed).await?;
     let running = home.nodes().into_iter().filter(|(_, pid)| pid.is_some());
     let running: Vec<String> = running.map(|(name, _)| name).collect();
     let mut names: Vec<String> = (1..=count).map(|number| format!("node-{number}")).collect();
@@ -234,7 +245,9 @@ async fn start(
     let mut child = command.spawn().map_err(wrong)?;
     let pid = child.id().and_then(|id| i32::try_from(id).ok());
     if let Some((pid, began)) = pid.and_then(|pid| Some((pid, began_at(pid)?))) {
-        fs::write(home.file(name, "pid"), format!("{pid} {began}\n")).map_err(wrong)?;
+        // Users give this file to `kill`, so it holds no other number.
+        fs::write(home.file(name, "pid"), format!("{pid}\n")).map_err(wrong)?;
+        fs::write(home.file(name, "began"), format!("{began}\n")).map_err(wrong)?;
     }
     let deadline = Instant::now() + READY_TIMEOUT;
     loop {
@@ -371,8 +384,17 @@ async fn stop_all(home: &Home) -> Result<usize, CliError> {
             let _exited = kill_process(*pid, Signal::TERM);
         }
     }
+    until_exited(home, |_| true).await?;
+    for (name, _) in &nodes {
+        home.forget(name);
+    }
+    Ok(nodes.iter().filter(|(_, pid)| pid.is_some()).count())
+}
+
+/// Waits until the awaited processes of the nodes have exited.
+async fn until_exited(home: &Home, is_awaited: fn(Pid) -> bool) -> Result<(), CliError> {
     let deadline = Instant::now() + STOP_TIMEOUT;
-    while home.nodes().iter().any(|(_, pid)| pid.is_some()) {
+    while (home.nodes().iter()).any(|(_, pid)| pid.is_some_and(is_awaited)) {
         if Instant::now() >= deadline {
             let what = "a node did not stop in time";
             return Err(CliError::new(&explain::NODE_START, Exit::TimedOut, what)
@@ -380,10 +402,7 @@ async fn stop_all(home: &Home) -> Result<usize, CliError> {
         }
         tokio::time::sleep(LOOK_EVERY).await;
     }
-    for (name, _) in &nodes {
-        home.forget(name);
-    }
-    Ok(nodes.iter().filter(|(_, pid)| pid.is_some()).count())
+    Ok(())
 }
 
 #[cfg(test)]
@@ -397,5 +416,18 @@ mod tests {
         assert!(running(&format!("{own} {began}")).is_some());
         assert!(running(&format!("{own} 1{began}")).is_none());
         assert!(running("").is_none() && running("x y").is_none());
+    }
+
+    #[test]
+    fn process_counts_as_killed_as_soon_as_the_signal_is_sent() {
+        let mut child = std::process::Command::new("sleep")
+            .arg("60")
+            .spawn()
+            .unwrap();
+        let pid = Pid::from_child(&child);
+        let before = is_killed(pid);
+        child.kill().unwrap();
+        assert_eq!((before, is_killed(pid)), (false, true));
+        child.wait().unwrap();
     }
 }

@@ -21,7 +21,7 @@ class Cluster:
         return subprocess.run([os.environ["TEST_CAXTON"], *words], check=True, stdout=subprocess.PIPE, text=True).stdout
 
     def kill(self, node):
-        os.kill(int(Path(os.environ["TEST_PIDS"], f"{node}.pid").read_text().split()[0]), signal.SIGKILL)
+        os.kill(int(Path(os.environ["TEST_PIDS"], f"{node}.pid").read_text()), signal.SIGKILL)
 
     def url_of(self, node):
         return self.urls[int(node.removeprefix("node-")) - 1]
