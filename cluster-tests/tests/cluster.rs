@@ -548,24 +548,36 @@ fn dev_up_starts_a_cluster_and_dev_down_stops_it() -> Result<()> {
 }
 
 #[test]
-fn dev_up_starts_a_killed_node_at_its_former_url() -> Result<()> {
+fn dev_up_starts_a_killed_node_at_its_former_url_unless_that_is_taken() -> Result<()> {
     let mut home = Home::new(binary())?;
     // Otherwise each start takes another port.
     home.set("CAXTON_API_LISTEN", "127.0.0.1:0");
     let read =
         |name: &str| fs::read_to_string(home.path().join(".local/share/caxton/dev/up").join(name));
-    let url = || -> Result<Value> {
-        Ok(serde_json::from_str::<Value>(&read("node-2.ready")?)?["api_url"].take())
+    let url = || -> Result<String> {
+        let ready: Value = serde_json::from_str(&read("node-2.ready")?)?;
+        Ok(ready["api_url"].as_str().context("no URL")?.to_owned())
+    };
+    let up = || home.run(["dev", "up", "--nodes", "2"])?.expect(0);
+    let kill = || -> Result<()> {
+        let process = Pid::from_raw(read("node-2.pid")?.trim().parse()?);
+        Ok(kill_process(process.context("no process")?, Signal::KILL)?)
     };
     let restart = || {
-        home.run(["dev", "up", "--nodes", "2"])?.expect(0)?;
-        let before = url()?;
-        let noted = read("node-2.pid")?;
-        let process = Pid::from_raw(noted.trim().parse()?).context("no process")?;
-        kill_process(process, Signal::KILL)?;
-        home.run(["dev", "up", "--nodes", "2"])?.expect(0)?;
-        ensure!(read("node-2.pid")? != noted, "the node has not started");
-        ensure!(before.is_string() && url()? == before, "{before}");
+        up()?;
+        let (before, process) = (url()?, read("node-2.pid")?);
+        kill()?;
+        up()?;
+        ensure!(read("node-2.pid")? != process, "the node has not started");
+        ensure!(url()? == before, "{before}");
+        healthy(&home, "node-2")?;
+
+        kill()?;
+        let address = before.trim_start_matches("https://");
+        let taken = polls().find_map(|()| std::net::TcpListener::bind(address).ok());
+        let _taken = taken.context("the port stays in use")?;
+        up()?;
+        ensure!(url()? != before, "{before}");
         healthy(&home, "node-2").map(drop)
     };
     let result = restart();
